@@ -6,11 +6,11 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { trimEnvironment } from './serving/environment.ts';
-import type { Compatibility, WorkerCode } from './serving/workerd-config.ts';
 import { argumentsAsGiven } from './commands/arguments.ts';
 import { defineClient } from './commands/define.ts';
 import { defineServe, useOneLineErrors } from './serve.ts';
+import { trimEnvironment } from './serving/environment.ts';
+import type { Compatibility, WorkerCode } from './serving/workerd-config.ts';
 
 /** The content of dist/build.json. */
 interface Build {

@@ -8,6 +8,7 @@ import { decodeList, isRemoved, type NodeList } from '../src/common/cluster/node
 import { misdirectedStatus, nodeHeaders, pingStatus } from '../src/common/cluster/nodes.ts';
 import type { NodeOutage } from '../src/common/reports/registry-health.ts';
 import { dayMs } from '../src/common/util/parse-time.ts';
+import { OutageAlerts } from './serve/outage-alerts.ts';
 import {
   type Certificates,
   type Period,
@@ -26,7 +27,6 @@ import {
 } from './serving/cluster-file.ts';
 import { isListOf } from './serving/joining.ts';
 import { peersOf, post, tlsFault } from './serving/peer-http.ts';
-import { OutageAlerts } from './serve/outage-alerts.ts';
 
 function log(line: string): void {
   console.log(`${new Date().toISOString()} ${line}`);

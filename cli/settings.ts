@@ -1,14 +1,15 @@
 /** Reads the settings of a service from the environment. An invalid value is an error. */
-import { ownBindingsName, readSettings } from '../src/common/settings/config.ts';
-import { maxRequestBytes } from '../src/common/protocol/limits.ts';
+
 import { selfHostedBudgetBytes } from '../src/common/memory/budget.ts';
+import { maxRequestBytes } from '../src/common/protocol/limits.ts';
+import { ownBindingsName, readSettings } from '../src/common/settings/config.ts';
 import { settings } from '../src/common/settings/settings.ts';
+import { backupSettings } from './backup-settings.ts';
+import { withFlag } from './etcd-flags.ts';
 import { extraAuthorities } from './serving/certificates.ts';
 import { secretIn } from './serving/secrets.ts';
 import { plainVariables } from './serving/workerd-config.ts';
 import type { ServiceSettings } from './serving/workerd-process.ts';
-import { backupSettings } from './backup-settings.ts';
-import { withFlag } from './etcd-flags.ts';
 import { telemetryIn } from './telemetry.ts';
 
 export const variablesHelp = `

@@ -11,7 +11,12 @@
  */
 import { delimiter, dirname } from 'node:path';
 import * as checkout from './launcher/checkout.mjs';
-import { generateMessages, mayNeedTestTools, stepsOf, toNodeArguments } from './launcher/commands.mjs';
+import {
+  generateMessages,
+  mayNeedTestTools,
+  stepsOf,
+  toNodeArguments,
+} from './launcher/commands.mjs';
 import { findNode, linkNode } from './launcher/node.mjs';
 import { become, exitLike, npm, run } from './launcher/processes.mjs';
 

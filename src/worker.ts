@@ -6,14 +6,14 @@
  */
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
 import { tenantPattern, tenantRule } from './common/protocol/member.ts';
+import { tenantIdIn } from './embed/arguments.ts';
+import type { QuorateEnv, TenantById } from './embed/open-store.ts';
 import { KV as Namespace } from './entrypoints/kv.ts';
 import { RaftNode as Member } from './entrypoints/member.ts';
 import { DiskDoor as Disk, PeerDoor as Door } from './entrypoints/node.ts';
 import { refuseTunnel } from './router/app.ts';
 import { narrowGrant } from './router/auth/grant.ts';
 import { fetchHandlerAt } from './router/entry.ts';
-import { tenantIdIn } from './embed/arguments.ts';
-import type { QuorateEnv, TenantById } from './embed/open-store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
 export * from './embed/open-store.ts';

@@ -4,9 +4,9 @@
  */
 import { kvNamespace } from '../../client/entries/kv.ts';
 import { connect } from '../../client/index.ts';
+import { openStore } from '../../src/embed/open-store.ts';
 import { KV } from '../../src/entrypoints/kv.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { openStore } from '../../src/embed/open-store.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the class among these exports
 export { RaftNode } from 'quorate/worker';

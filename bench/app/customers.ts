@@ -3,10 +3,10 @@
  * reports and backups are those of examples/customers, unless a row says otherwise.
  */
 
-import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
-import { dayMs } from '../../src/common/util/parse-time.ts';
 import { retained } from '../../src/backup/rule.ts';
 import { backupsIn, nameOf } from '../../src/backup/saved.ts';
+import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
+import { dayMs } from '../../src/common/util/parse-time.ts';
 import { Bucket } from '../../test/sim/disaster.ts';
 import {
   bucketPrices,

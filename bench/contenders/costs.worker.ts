@@ -3,8 +3,8 @@
  * `GET /usage` returns the totals of all tenants except the registry.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { systemTenant } from '../../src/common/protocol/member.ts';
 import { type Region, roundTripMs } from '../../cli/commands/drill/assumed.ts';
+import { systemTenant } from '../../src/common/protocol/member.ts';
 import service, { RaftNode } from '../../src/index.ts';
 import { cfOf, commitMs, type Usage } from '../support/cloudflare.ts';
 

@@ -6,9 +6,9 @@
  * member that it calls. Each router has its own caches, as isolates do.
  */
 
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import type { TenantId } from '../../src/common/protocol/member.ts';
 import { type Region, regions } from '../../cli/commands/drill/assumed.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import type { MemberOp, RequestKind } from '../../src/group/prepare.ts';

@@ -6,8 +6,8 @@ import {
   ServerListenerBuilder,
 } from '@grpc/grpc-js';
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
-import { GrpcCode, nameOfCode } from '../../src/common/protocol/errors.ts';
 import { rpcLabels, rpcs } from '../../src/common/etcd/rpcs.ts';
+import { GrpcCode, nameOfCode } from '../../src/common/protocol/errors.ts';
 import { logThrottle } from '../../src/common/util/log-throttle.ts';
 import { streamOf } from './grpc/frames.ts';
 

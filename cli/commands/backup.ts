@@ -1,11 +1,6 @@
 /** `quorate tenants backup`: saves each tenant that has changed since its last backup. */
 
 import { InvalidArgumentError } from 'commander';
-import { dateMs } from '../../src/common/runtime/clock.ts';
-import type { Jurisdiction } from '../../src/common/placement/jurisdiction.ts';
-import type { Tenant } from '../../src/common/responses/tenant.ts';
-import type { ReportedMember, V1 } from '../../src/common/responses/v1.ts';
-import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 import {
   type DestinationVariables,
   mayLeave,
@@ -15,7 +10,14 @@ import {
 } from '../../src/backup/destination.ts';
 import { withKeys } from '../../src/backup/encryption.ts';
 import type { File } from '../../src/backup/files.ts';
-import { KeyError, keyIdOf, keyProblem, keysName, noKey, parseKeys } from '../../src/backup/keys.ts';
+import {
+  KeyError,
+  keyIdOf,
+  keyProblem,
+  keysName,
+  noKey,
+  parseKeys,
+} from '../../src/backup/keys.ts';
 import { prune } from '../../src/backup/prune.ts';
 import { isFromFuture, isUpToDate } from '../../src/backup/rule.ts';
 import {
@@ -26,6 +28,11 @@ import {
   folderOf,
   nameOf,
 } from '../../src/backup/saved.ts';
+import type { Jurisdiction } from '../../src/common/placement/jurisdiction.ts';
+import type { Tenant } from '../../src/common/responses/tenant.ts';
+import type { ReportedMember, V1 } from '../../src/common/responses/v1.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
+import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 import { backupKeys, type Target, targetAt } from './backup-target.ts';
 import type { Connection } from './connection.ts';
 import { warn } from './flags.ts';

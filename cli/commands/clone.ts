@@ -1,8 +1,8 @@
 /** Waits for a clone that the service finishes in the background, because it can still fail. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Admin } from '../../src/common/responses/admin.ts';
 import { QuorateError } from '../../client/index.ts';
+import type { Admin } from '../../src/common/responses/admin.ts';
 import { type Endpoint, type Json, requestJson } from './requests.ts';
 
 const pollMs = 1_000;

@@ -1,7 +1,7 @@
 /** Parsers for the values of flags. Commander prints their messages after "argument '…' is invalid." */
 import { InvalidArgumentError } from 'commander';
-import { durationMs } from '../../src/common/util/parse-time.ts';
 import type { Duration } from '../../client/time.ts';
+import { durationMs } from '../../src/common/util/parse-time.ts';
 import { decodeArgument } from './arguments.ts';
 
 export function duration(text: string): Duration {

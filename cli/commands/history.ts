@@ -3,10 +3,10 @@
  * and restore them.
  */
 import type { Command } from 'commander';
-import { dateMs } from '../../src/common/runtime/clock.ts';
-import { endOfRange, parsePointInTime } from '../../src/common/util/parse-time.ts';
 import type { Client, Item, Key, PastChange } from '../../client/index.ts';
 import { wirePart } from '../../client/txn.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
+import { endOfRange, parsePointInTime } from '../../src/common/util/parse-time.ts';
 import { decodeArgument, textOf } from './arguments.ts';
 import type { Connection } from './connection.ts';
 import { integer, onePrefix, warn } from './flags.ts';

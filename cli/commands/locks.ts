@@ -7,12 +7,12 @@
 import { once } from 'node:events';
 import { constants } from 'node:os';
 import type { Command } from 'commander';
-import type { V1 } from '../../src/common/responses/v1.ts';
 import type { Key, Lock } from '../../client/index.ts';
 import { inPath } from '../../client/item.ts';
 import { acquire } from '../../client/lock.ts';
 import { queryOf, rangeQuery } from '../../client/query.ts';
 import type { Duration } from '../../client/time.ts';
+import type { V1 } from '../../src/common/responses/v1.ts';
 import { decodeArgument } from './arguments.ts';
 import type { Connection } from './connection.ts';
 import { duration, warn } from './flags.ts';

@@ -6,9 +6,9 @@
 import { resolve } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
+import { QuorateError } from '../../client/index.ts';
 import type { V1 } from '../../src/common/responses/v1.ts';
 import { decodeText } from '../../src/common/util/text.ts';
-import { QuorateError } from '../../client/index.ts';
 import {
   type Connection,
   callsWith,

@@ -1,9 +1,9 @@
 /** `quorate tenants restore --all`: starts the restore of a whole deployment, and follows it. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { noKey } from '../../src/backup/keys.ts';
 import { fastPlanCursor } from '../../src/common/protocol/limits.ts';
 import type { Admin } from '../../src/common/responses/admin.ts';
-import { noKey } from '../../src/backup/keys.ts';
 import type { Connection } from './connection.ts';
 import { warn } from './flags.ts';
 import { print, table } from './output.ts';

@@ -1,9 +1,9 @@
 /** Runs a command, prints its failure in one line, and converts the failure to an exit code. */
 
 import type { Command } from 'commander';
+import { QuorateError } from '../../client/index.ts';
 import { StorageError } from '../../src/backup/files.ts';
 import { KeyError } from '../../src/backup/keys.ts';
-import { QuorateError } from '../../client/index.ts';
 import { type Connection, connectionOf, flagsOf, withConnection } from './connection.ts';
 import { isDiskFault, outputLostExitCode } from './output.ts';
 import { hasMissedTenants } from './requests.ts';

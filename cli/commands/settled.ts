@@ -1,9 +1,9 @@
 /** Finds out whether a change to a tenant has taken effect, and waits until it has. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import type { Tenant } from '../../src/common/responses/tenant.ts';
 import { QuorateError } from '../../client/index.ts';
+import type { Tenant } from '../../src/common/responses/tenant.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { pendingOperation } from './apply/plan.ts';
 import { adminTimeoutMs, type Endpoint, type Json, tenantPath } from './requests.ts';
 import { explainError } from './run.ts';

@@ -6,10 +6,10 @@ import { Readable } from 'node:stream';
 import { ReadableStream } from 'node:stream/web';
 import type { SecureContextOptions } from 'node:tls';
 import { type Agent, fetch, type RequestInit, Response, request } from 'undici';
-import { createAgent, NotConnected } from '../bridge/upstream/agent.ts';
 import type { Binding } from '../../client/index.ts';
 import { QuorateError } from '../../client/index.ts';
 import { urlsIn } from '../../client/options.ts';
+import { createAgent, NotConnected } from '../bridge/upstream/agent.ts';
 import { certificatesIn, keyIn, readPem } from '../serving/certificates.ts';
 
 /** Paths of PEM files. */

@@ -3,8 +3,9 @@
  * without whitespace. It never passes through JavaScript's numbers, which would round
  * 1234567890123456789 and turn 1.10 into 1.1.
  */
-import { decodeText } from '../../src/common/util/text.ts';
+
 import type { Txn } from '../../client/index.ts';
+import { decodeText } from '../../src/common/util/text.ts';
 import { warn } from './flags.ts';
 
 type Part = Record<string, unknown>;

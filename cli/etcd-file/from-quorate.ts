@@ -15,11 +15,14 @@ import {
   type MessageInitShape,
   toBinary,
 } from '@bufbuild/protobuf';
+import { BadSnapshot, framesOf } from '../../src/backup/format.ts';
 import { bcryptCostOf } from '../../src/common/auth/bcrypt.ts';
-import { dateMs } from '../../src/common/runtime/clock.ts';
-import { deadlineOf } from '../../src/common/keys/fixed-leases.ts';
 import { RoleRecordSchema, UserRecordSchema } from '../../src/common/gen/auth_records_pb.js';
-import { EtcdLeaseSchema, EtcdRoleSchema, EtcdUserSchema } from '../../src/common/gen/etcd_file_pb.js';
+import {
+  EtcdLeaseSchema,
+  EtcdRoleSchema,
+  EtcdUserSchema,
+} from '../../src/common/gen/etcd_file_pb.js';
 import { KeyValueSchema } from '../../src/common/gen/mvcc_pb.js';
 import {
   SnapshotChunkSchema,
@@ -28,7 +31,8 @@ import {
   type SnapshotRecord,
   type SnapshotVersion,
 } from '../../src/common/gen/snapshot_pb.js';
-import { BadSnapshot, framesOf } from '../../src/backup/format.ts';
+import { deadlineOf } from '../../src/common/keys/fixed-leases.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 import type { Entry } from './bolt-format.ts';
 import { BoltWriter } from './bolt-writer.ts';
 import { openScratchFile, piecesOf } from './files.ts';

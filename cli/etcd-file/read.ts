@@ -11,13 +11,17 @@ import type { Stats } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { setImmediate } from 'node:timers/promises';
 import { type DescMessage, fromBinary, type MessageShape } from '@bufbuild/protobuf';
+import { BadSnapshot, checksumBytes } from '../../src/backup/format.ts';
 import type { Permission } from '../../src/common/gen/auth_pb.js';
-import { EtcdLeaseSchema, EtcdRoleSchema, EtcdUserSchema } from '../../src/common/gen/etcd_file_pb.js';
+import {
+  EtcdLeaseSchema,
+  EtcdRoleSchema,
+  EtcdUserSchema,
+} from '../../src/common/gen/etcd_file_pb.js';
 import { AlarmMemberSchema, type AlarmType } from '../../src/common/gen/maintenance_pb.js';
 import { type KeyValue, KeyValueSchema } from '../../src/common/gen/mvcc_pb.js';
 import { leasesMax, maxQuotaBytes, maxRequestBytes } from '../../src/common/protocol/limits.ts';
 import { binaryString } from '../../src/common/util/intervals.ts';
-import { BadSnapshot, checksumBytes } from '../../src/backup/format.ts';
 import type { Entry } from './bolt-format.ts';
 import { BoltReader, corrupt, truncated } from './bolt-reader.ts';
 import { piecesOf } from './files.ts';

@@ -5,6 +5,7 @@
  * Alarms and members are left out, because they describe the old cluster.
  */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { fileOf } from '../../src/backup/chain.ts';
 import { RoleRecordSchema, UserRecordSchema } from '../../src/common/gen/auth_records_pb.js';
 import {
   SnapshotChunkSchema,
@@ -14,7 +15,6 @@ import {
   SnapshotVersionSchema,
 } from '../../src/common/gen/snapshot_pb.js';
 import { binaryString } from '../../src/common/util/intervals.ts';
-import { fileOf } from '../../src/backup/chain.ts';
 import { changesPerRevisionMax, type EtcdSnapshot, type OnProgress, type Row } from './read.ts';
 import { recordKinds } from './schema.ts';
 

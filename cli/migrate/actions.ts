@@ -3,8 +3,8 @@
  * exit code.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import type { QuorateError } from '../../client/index.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import {
   abortMigration,
   checkNotEnded,

@@ -3,8 +3,8 @@
 import { createInterface } from 'node:readline/promises';
 import { Writable } from 'node:stream';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { msOf } from '../../client/time.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { certificatesOf, flagsOf, loginOf, withConnection } from '../commands/connection.ts';
 import { integer, warn } from '../commands/flags.ts';
 import { runCommand, withExample } from '../commands/run.ts';

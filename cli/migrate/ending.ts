@@ -1,6 +1,10 @@
 /** Ends a migration, and finds out how one has ended. None of this needs etcd. */
-import { MigrationState_Ending, Migration_Phase as Phase } from '../../src/common/gen/migration_pb.js';
+
 import { QuorateError } from '../../client/index.ts';
+import {
+  MigrationState_Ending,
+  Migration_Phase as Phase,
+} from '../../src/common/gen/migration_pb.js';
 import { emptyTenant } from './copy.ts';
 import { conflict, hasCode, isConflict, notMigrating, refusal } from './errors.ts';
 import { MigratedCopy, noAuth } from './migrated-copy.ts';

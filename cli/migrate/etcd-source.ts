@@ -23,8 +23,8 @@ import {
   type ServiceError,
   status,
 } from '@grpc/grpc-js';
-import { dateMs } from '../../src/common/runtime/clock.ts';
-import { etcdErrors } from '../../src/common/protocol/errors.ts';
+import { QuorateError } from '../../client/index.ts';
+import { isQuorateFile } from '../../src/backup/format.ts';
 import { nameOf } from '../../src/common/etcd/rpcs.ts';
 import { Maintenance } from '../../src/common/gen/maintenance_pb.js';
 import type { Event } from '../../src/common/gen/mvcc_pb.js';
@@ -36,13 +36,13 @@ import {
   Watch,
   WatchResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
+import { etcdErrors } from '../../src/common/protocol/errors.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 import { hostOf } from '../../src/common/util/host.ts';
-import { isQuorateFile } from '../../src/backup/format.ts';
-import { QuorateError } from '../../client/index.ts';
-import { openScratchFile } from '../etcd-file/files.ts';
-import { EtcdSnapshot } from '../etcd-file/read.ts';
 import { isDiskFault } from '../commands/output.ts';
 import { tlsOf } from '../commands/transport.ts';
+import { openScratchFile } from '../etcd-file/files.ts';
+import { EtcdSnapshot } from '../etcd-file/read.ts';
 import { sourceIsQuorate, sourceUnavailable } from './errors.ts';
 import { proxyFor } from './proxy.ts';
 import { type EventStream, type Source, SourceCompacted } from './source.ts';

@@ -4,11 +4,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { etcdErrors } from '../../src/common/protocol/errors.ts';
+import type { QuorateError } from '../../client/index.ts';
 import { Migration_Phase as Phase } from '../../src/common/gen/migration_pb.js';
 import { type Event, Event_EventType, type KeyValue } from '../../src/common/gen/mvcc_pb.js';
-import type { QuorateError } from '../../client/index.ts';
+import { etcdErrors } from '../../src/common/protocol/errors.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { type Comparison, compareKeys } from './compare.ts';
 import { copySnapshot, leaseChanges } from './copy.ts';
 import { checkNotEnded, type Ending, endingAfter, finishMigration } from './ending.ts';

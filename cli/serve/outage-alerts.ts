@@ -4,8 +4,8 @@
  * The Worker builds and delivers the message (control/alerts/nodes.ts).
  */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dateMs } from '../../src/common/runtime/clock.ts';
 import type { NodeOutage } from '../../src/common/reports/registry-health.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 
 export interface ProbedNode {
   readonly name: string;

@@ -1,4 +1,6 @@
 import { readOptions } from '../bridge/options.ts';
+import { type ClusterFlags, nodeOptionsOf } from '../cluster-flags.ts';
+import { bridgeFlagsIn, ignoredFlagWarnings, settingsIn } from '../etcd-flags.ts';
 import { type CertificateFlags, isOn, readCertificates } from '../serving/certificates.ts';
 import { readCluster } from '../serving/cluster-file.ts';
 import { useForceFlag } from '../serving/force-new-cluster.ts';
@@ -8,8 +10,6 @@ import { renewable } from '../serving/renewal.ts';
 import { secretIn } from '../serving/secrets.ts';
 import { type Address, addressIn, originOf } from '../serving/urls.ts';
 import { bracketed } from '../serving/workerd-config.ts';
-import { type ClusterFlags, nodeOptionsOf } from '../cluster-flags.ts';
-import { bridgeFlagsIn, ignoredFlagWarnings, settingsIn } from '../etcd-flags.ts';
 import { settingsFromEnvironment } from '../settings.ts';
 import { checkOtherPorts } from '../tenant-certificates.ts';
 

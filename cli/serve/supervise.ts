@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diskPaths } from '../../src/common/cluster/disk.ts';
+import { monitorCertificates, monitorNodes } from '../monitor.ts';
 import { sendToWorker } from '../serving/disk-space.ts';
 import { rebuildCluster } from '../serving/force-new-cluster.ts';
 import { serveMetricsUrls } from '../serving/metrics-urls.ts';
 import { filesMaxOf } from '../serving/open-files.ts';
 import { notifyReady } from '../serving/service-manager.ts';
 import { keepDeletingUnusedCopies } from '../serving/unused-copies.ts';
-import { monitorCertificates, monitorNodes } from '../monitor.ts';
 
 import { anyPort, type Plan } from './plan.ts';
 import type { Started } from './start.ts';

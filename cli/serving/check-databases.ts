@@ -5,7 +5,6 @@
  */
 import { appendFileSync, existsSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { dateMs } from '../../src/common/runtime/clock.ts';
 import {
   hasSlotNotesMark,
   noteNameOf,
@@ -14,6 +13,7 @@ import {
 } from '../../src/common/cluster/slot-notes.ts';
 import { foundingSlots } from '../../src/common/protocol/limits.ts';
 import { memberName, parseMemberName, systemTenant } from '../../src/common/protocol/member.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 import { notesIn } from './cluster-file.ts';
 import {
   damagedDirectory,

@@ -7,7 +7,6 @@ import type { EventEmitter } from 'node:events';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { dateMs } from '../../src/common/runtime/clock.ts';
 import { diskPaths } from '../../src/common/cluster/disk.ts';
 import {
   type FilesReport,
@@ -16,6 +15,7 @@ import {
   reportedFilesMax,
   spareShare,
 } from '../../src/common/cluster/spare-files.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 import { logThrottle } from '../../src/common/util/log-throttle.ts';
 import { sendToWorker } from './disk-space.ts';
 

@@ -8,7 +8,11 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { firstSlotOfJoined, firstVersion, ringPositionOf } from '../../src/common/cluster/node-list.ts';
+import {
+  firstSlotOfJoined,
+  firstVersion,
+  ringPositionOf,
+} from '../../src/common/cluster/node-list.ts';
 import { type CopyVerdict, copiesPath, tenantsPath } from '../../src/common/cluster/nodes.ts';
 import { noteNameOf, slotNotesDirectory } from '../../src/common/cluster/slot-notes.ts';
 import { foundingSlots } from '../../src/common/protocol/limits.ts';

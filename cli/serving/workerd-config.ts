@@ -4,8 +4,8 @@
  * another socket for its peers, and calls them as external services.
  */
 import { isIP } from 'node:net';
-import { ownBindingsName } from '../../src/common/settings/config.ts';
 import { selfHostedBudgetBytes } from '../../src/common/memory/budget.ts';
+import { ownBindingsName } from '../../src/common/settings/config.ts';
 import { plainNames, type Variables } from '../../src/common/settings/settings.ts';
 import type { Certificates } from './certificates.ts';
 import { type Cluster, listOf, numberOf } from './cluster-file.ts';

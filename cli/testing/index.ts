@@ -12,7 +12,6 @@ import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import type { Variables } from '../../src/common/settings/settings.ts';
 import {
   type Admin,
   connectAdmin,
@@ -20,6 +19,7 @@ import {
   type NewTenant,
 } from '../../client/entries/admin.ts';
 import { type Client, connect } from '../../client/index.ts';
+import type { Variables } from '../../src/common/settings/settings.ts';
 
 export interface ServerOptions {
   /** As in wrangler.toml (docs/reference/configuration.md). By default, `MEMBERS` is 1 and `API_TOKEN` is random. */

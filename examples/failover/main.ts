@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, connect } from '../../client/index.ts';
 import { stopRequest } from '../../cli/serving/stop-request.ts';
+import { type Client, connect } from '../../client/index.ts';
 import { type ClusterNode, createNodes } from '../../scripts/examples/nodes.ts';
 
 if (process.platform === 'win32') throw new Error('On Windows, run this example under WSL.');

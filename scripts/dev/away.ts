@@ -1,8 +1,9 @@
 /** `PUT /dev/away/{tenant}/{member}` cuts a member off for ten seconds, as a drill does. It keeps its data. */
-import { sleep } from '../../src/common/runtime/clock.ts';
+
 import type { DrillAction } from '../../src/common/protocol/drill.ts';
 import { memberPaths, type TenantId } from '../../src/common/protocol/member.ts';
 import type { ReportedMember, V1 } from '../../src/common/responses/v1.ts';
+import { sleep } from '../../src/common/runtime/clock.ts';
 import type { KeepAlive } from '../../src/group/env.ts';
 import { memberStub } from '../../src/group/post.ts';
 import type { RouterEnv } from '../../src/router/env.ts';

@@ -1,7 +1,8 @@
 /** The Worker's variables under `npm start`, which are those of `quorate serve` as far as wrangler supports them. */
-import { s3Variables } from '../../src/backup/s3.ts';
+
 import { prefixWarnings, workerVariables } from '../../cli/settings.ts';
 import { telemetryIn } from '../../cli/telemetry.ts';
+import { s3Variables } from '../../src/backup/s3.ts';
 
 /** These replace the values in wrangler.toml, which are meant for production. */
 const defaults = {

@@ -9,8 +9,8 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { type Client, connect } from '../../client/index.ts';
 import { stopRequest, wasStopRequested } from '../../cli/serving/stop-request.ts';
+import { type Client, connect } from '../../client/index.ts';
 import { exampleService } from './service.ts';
 
 const { values } = parseArgs({ options: { stall: { type: 'string', default: '0' } } });

@@ -7,12 +7,12 @@
  *   DATA_DIR   the data directory of a service started here (default: .quorate)
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { buildWorker } from '../build-worker.ts';
 import {
   type Service,
   type ServiceSettings,
   startService,
 } from '../../cli/serving/workerd-process.ts';
+import { buildWorker } from '../build-worker.ts';
 
 export interface ExampleService {
   readonly url: string;

@@ -2,14 +2,15 @@
  * The tables of metrics, with the help text that a scrape returns. A scrape leaves out metrics that
  * have no samples, so each view gets fake data in which every metric has one.
  */
+
+import { Metrics } from '../../cli/bridge/metrics.ts';
+import { processMetrics } from '../../cli/serving/process-metrics.ts';
 import { registerMember } from '../../src/common/cluster/local-members.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import { Metrics } from '../../cli/bridge/metrics.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { clusterMetrics, snapshotMetrics } from '../../src/router/metrics/cluster-metrics.ts';
 import { nodeMetrics } from '../../src/router/metrics/node-metrics.ts';
-import { processMetrics } from '../../cli/serving/process-metrics.ts';
 import { fakeMembers, success } from '../../test/router/support/members.ts';
 import { memberStatusOf } from '../../test/router/support/metrics.ts';
 import { code, prose, table } from './markdown.ts';

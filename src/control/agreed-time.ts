@@ -3,10 +3,10 @@
  * this node's clock may be wrong, so the registry's leader supplies a time that a majority agrees with.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { dateMs, steadyMs } from '../common/runtime/clock.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
 import { pingAllNodes } from '../common/cluster/nodes.ts';
 import { PingSchema, WallTimeSchema } from '../common/gen/member_pb.js';
+import { dateMs, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
 import { startDeadline, withTimeout } from '../group/deadline.ts';
 import type { ControlEnv } from './env.ts';

@@ -1,9 +1,9 @@
 /** The bindings and variables of the control plane. */
 
-import { nodeList } from '../common/cluster/node-list.ts';
-import { configOf } from '../common/settings/config.ts';
-import { isLocationHint, type LocationHint } from '../common/placement/location-hints.ts';
 import type { DestinationVariables, Suffix } from '../backup/destination.ts';
+import { nodeList } from '../common/cluster/node-list.ts';
+import { isLocationHint, type LocationHint } from '../common/placement/location-hints.ts';
+import { configOf } from '../common/settings/config.ts';
 import type { GroupEnv } from '../group/env.ts';
 
 /** The R2 buckets for the backups of tenants with a jurisdiction, such as BACKUPS_EU. */

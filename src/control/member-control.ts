@@ -4,7 +4,6 @@
  */
 
 import { recordLocalTenant } from '../common/cluster/local-tenants.ts';
-import { configOf, isSelfHosted, withConfig } from '../common/settings/config.ts';
 import { hintsAround } from '../common/placement/location-hints.ts';
 import {
   type FoundingVerdict,
@@ -16,6 +15,7 @@ import {
 } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
+import { configOf, isSelfHosted, withConfig } from '../common/settings/config.ts';
 import { memberStub } from '../group/post.ts';
 import { isSoleVotersClockWrong } from './agreed-time.ts';
 import { alertOnRegistry } from './alerts/registry.ts';

@@ -1,8 +1,8 @@
 /** The calls with which the control plane queries and changes one group. */
 
-import { steadyMs } from '../common/runtime/clock.ts';
 import { defaultRequestTimeoutMs } from '../common/protocol/limits.ts';
 import { type MemberStatus, type TenantId, withMetrics } from '../common/protocol/member.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
 import { operator } from '../group/credentials.ts';
 import { remainingMs, startDeadline } from '../group/deadline.ts';
 import type { GroupEnv } from '../group/env.ts';

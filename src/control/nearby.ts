@@ -4,12 +4,12 @@
  * if there is no such member or it cannot serve the read, and none creates the registry.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
+import { RangeRequestSchema, RangeResponseSchema } from '../common/gen/rpc_pb.js';
+import { replicaSlots } from '../common/placement/location-hints.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
+import { memberPaths, systemTenant } from '../common/protocol/member.ts';
 import { steadyMs } from '../common/runtime/clock.ts';
 import { isSelfHosted } from '../common/settings/config.ts';
-import { RangeRequestSchema, RangeResponseSchema } from '../common/gen/rpc_pb.js';
-import { foundingSlots } from '../common/protocol/limits.ts';
-import { replicaSlots } from '../common/placement/location-hints.ts';
-import { memberPaths, systemTenant } from '../common/protocol/member.ts';
 import { operator } from '../group/credentials.ts';
 import { type Deadline, remainingMs, startDeadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';

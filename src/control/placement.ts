@@ -8,8 +8,6 @@ import {
   nodeOf,
   onePerNode,
 } from '../common/cluster/node-list.ts';
-import { configOf } from '../common/settings/config.ts';
-import { foundingSlots } from '../common/protocol/limits.ts';
 import {
   assignedRegion,
   hintOf,
@@ -18,8 +16,10 @@ import {
   regionOfSlot,
   voterSlots,
 } from '../common/placement/location-hints.ts';
-import type { TenantId } from '../common/protocol/member.ts';
 import { spreadVoters, withRoomForMore } from '../common/placement/spread.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
+import type { TenantId } from '../common/protocol/member.ts';
+import { configOf } from '../common/settings/config.ts';
 import { isSameRegions } from '../common/settings/tenant-settings.ts';
 import type { GroupEnv } from '../group/env.ts';
 import { type GroupStatus, isInitialized, newestOf } from '../group/status.ts';

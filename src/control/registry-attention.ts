@@ -1,8 +1,9 @@
 /** Decides why the registry itself needs attention. It relies on no stored report, because writes may be failing. */
-import { dateMs } from '../common/runtime/clock.ts';
+
 import { systemTenant, withMetrics } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import { nearlyFull } from '../common/reports/usage.ts';
+import { dateMs } from '../common/runtime/clock.ts';
 import { groupOf } from '../group/group.ts';
 import { isInitialized, memberStatus } from '../group/status.ts';
 import { isRegistryUnsaved } from './backups/status.ts';

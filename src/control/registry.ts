@@ -4,9 +4,7 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { dateMs, steadyMs } from '../common/runtime/clock.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
-import { configOf } from '../common/settings/config.ts';
 import { checkNewTxn } from '../common/etcd/checks.ts';
 import type { KeyValue } from '../common/gen/mvcc_pb.js';
 import {
@@ -21,9 +19,11 @@ import {
   TxnResponseSchema,
 } from '../common/gen/rpc_pb.js';
 import { type AuditEntry, AuditEntrySchema } from '../common/gen/tenant_pb.js';
-import { perIsolate } from '../common/runtime/isolate.ts';
 import { foundingSlots } from '../common/protocol/limits.ts';
 import { systemTenant } from '../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { configOf } from '../common/settings/config.ts';
 import { RecentMap } from '../common/util/recent-map.ts';
 import { readKeyList } from '../common/wire/records.ts';
 import { type Credentials, operator } from '../group/credentials.ts';

@@ -1,7 +1,7 @@
 /** Checks and encodes the arguments of the embedded store (open-store.ts), which JavaScript callers pass without a compiler. */
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { warnOnce } from '../common/settings/config.ts';
 import { isTenantId } from '../common/protocol/member.ts';
+import { warnOnce } from '../common/settings/config.ts';
 
 const tagOf = (value: unknown) => ({}).toString.call(value).slice(8, -1);
 

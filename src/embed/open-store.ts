@@ -1,8 +1,8 @@
 /** Gives code in the same Worker access to a tenant's keys, without a network or a token. */
 import { configureClock } from '../common/runtime/clock.ts';
-import { configOf } from '../common/settings/config.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
 import { namespaceIdOf } from '../common/runtime/stubs.ts';
+import { configOf } from '../common/settings/config.ts';
 import { checkStoreOptions, optionsOf } from './arguments.ts';
 import { storeMethods } from './methods.ts';
 import { selectTenant } from './selection.ts';

@@ -1,6 +1,12 @@
 /** Which tenant the arguments of `openStore` select, and whether a request may create it. */
+
+import {
+  defaultTenant,
+  type TenantId,
+  tenantPattern,
+  tenantRule,
+} from '../common/protocol/member.ts';
 import { configOf, warnOnce } from '../common/settings/config.ts';
-import { defaultTenant, type TenantId, tenantPattern, tenantRule } from '../common/protocol/member.ts';
 import { registeredIdOf } from '../control/tenants/names.ts';
 import { ownIdOf } from '../control/tenants/own.ts';
 import type { RouterEnv } from '../router/env.ts';

@@ -1,7 +1,7 @@
 /** Serves a store's requests with the operator's rights, by calling the router's handlers directly. */
 import * as runtime from 'cloudflare:workers';
-import { configOf, ownEnv, perEnv, warnOnce, withConfig } from '../common/settings/config.ts';
 import { type TenantId, tenantPattern } from '../common/protocol/member.ts';
+import { configOf, ownEnv, perEnv, warnOnce, withConfig } from '../common/settings/config.ts';
 import { perTick } from '../common/util/per-tick.ts';
 import { neverFounding } from '../control/tenants/by-id.ts';
 import { cachedIdOf, idOf } from '../control/tenants/names.ts';

@@ -6,10 +6,6 @@
  */
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
-import { configOf, ownEnv } from '../common/settings/config.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
-import { defaultTenant } from '../common/protocol/member.ts';
-import { RecentMap } from '../common/util/recent-map.ts';
 import { isFew } from '../../client/adapters/metadata.ts';
 import {
   type KvListOptions,
@@ -21,11 +17,15 @@ import {
 } from '../../client/entries/kv.ts';
 import { connect } from '../../client/index.ts';
 import { warnOnce } from '../../client/warn.ts';
+import { defaultTenant } from '../common/protocol/member.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { configOf, ownEnv } from '../common/settings/config.ts';
+import { checkMove, movingNamespace } from '../common/transfer/move/fallback.ts';
+import { RecentMap } from '../common/util/recent-map.ts';
 import { moveOf } from '../router/admin/old-kv.ts';
 import { fetchHandlerAt } from '../router/entry.ts';
 import type { RouterEnv } from '../router/env.ts';
 import { problem } from '../router/routing/problems.ts';
-import { checkMove, movingNamespace } from '../common/transfer/move/fallback.ts';
 
 export class KV extends WorkerEntrypoint<RouterEnv> {
   async get(key: string, type?: 'text') {

@@ -3,8 +3,8 @@
 import * as runtime from 'cloudflare:workers';
 import { type FoundingVerdict, parseMemberName, type TenantId } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
-import { platform } from '../common/tracing/spans.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
+import { platform } from '../common/tracing/spans.ts';
 import type { ControlEnv } from '../control/env.ts';
 import { MemberControl } from '../control/member-control.ts';
 import { RaftNodeBase } from '../node-do/raft-node.ts';

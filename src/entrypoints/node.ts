@@ -7,8 +7,8 @@
 import { diskPaths } from '../common/cluster/disk.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
 import { type CopyVerdict, rebuildPaths } from '../common/cluster/nodes.ts';
-import { ownEnv } from '../common/settings/config.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { ownEnv } from '../common/settings/config.ts';
 import { backlogPath, framesPath } from '../common/wire/relay-frames.ts';
 import { recordOutage } from '../control/alerts/nodes.ts';
 import { copyVerdictOf } from '../control/nodes/copies.ts';

@@ -6,8 +6,9 @@
  * request sends each batch within its `waitUntil`, and every other request in the batch needs a
  * timer. The sender can still be aborted, so a request that has waited long calls `hasLostSender`.
  */
-import { steadyMs } from '../common/runtime/clock.ts';
+
 import { maxReplyBytes } from '../common/protocol/limits.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
 import { namespaceIdOf } from '../common/runtime/stubs.ts';
 import type { KeepAlive } from './env.ts';
 import { type Group, groupOf } from './group.ts';

@@ -6,12 +6,12 @@
  * The result applies to all tenants, so their leaders are suspected too.
  */
 
-import { sleep, steadyMs } from '../common/runtime/clock.ts';
 import { joinedNodes, nodeList, nodeOf, slotsHere } from '../common/cluster/node-list.ts';
 import { pingTimeoutMs } from '../common/cluster/nodes.ts';
-import { configOf } from '../common/settings/config.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { sleep, steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { configOf } from '../common/settings/config.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf, suspectAll } from './group.ts';
 import { connectionsToNode } from './node-connections.ts';

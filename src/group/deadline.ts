@@ -2,8 +2,9 @@
  * Each request has one deadline. Everything that the router does for it ends by then, reading the
  * body included.
  */
-import { steadyDelay, steadyMs } from '../common/runtime/clock.ts';
+
 import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../common/protocol/limits.ts';
+import { steadyDelay, steadyMs } from '../common/runtime/clock.ts';
 import { durationMs } from '../common/util/parse-time.ts';
 import { grpcUnitMs } from '../common/wire/grpc-units.ts';
 

@@ -2,10 +2,10 @@
 
 import { joinedNodes, type ListEnv, nodeList } from '../common/cluster/node-list.ts';
 import type { NodesEnv } from '../common/cluster/nodes.ts';
-import { configOf } from '../common/settings/config.ts';
 import type { Failure, Server } from '../common/gen/member_pb.js';
 import { isDefaultId, systemTenant, type TenantId } from '../common/protocol/member.ts';
 import type { SubrequestEnv } from '../common/runtime/subrequests.ts';
+import { configOf } from '../common/settings/config.ts';
 import type { OtlpEnv } from '../common/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
 

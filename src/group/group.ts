@@ -3,10 +3,10 @@
  * call or some time, but never causes a wrong result.
  */
 
-import { steadyMs } from '../common/runtime/clock.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
 import type { TenantId } from '../common/protocol/member.ts';
 import type { RateBucket } from '../common/protocol/rate-buckets.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
 import { RecentMap } from '../common/util/recent-map.ts';
 import { WideReads } from './wide-reads.ts';
 

@@ -6,8 +6,8 @@
  * others continue once a leader is found, so a lost leader does not cause a burst of calls.
  */
 import { create } from '@bufbuild/protobuf';
-import { steadyMs } from '../common/runtime/clock.ts';
 import { PingSchema } from '../common/gen/member_pb.js';
+import { steadyMs } from '../common/runtime/clock.ts';
 import type { callMember } from './call.ts';
 import { remainingMs } from './deadline.ts';
 import {

@@ -1,9 +1,9 @@
 /** Checks whether a leader with a quorum replies. This wakes an idle group. */
 
 import { create } from '@bufbuild/protobuf';
-import { steadyMs } from '../common/runtime/clock.ts';
 import { PingSchema } from '../common/gen/member_pb.js';
 import type { TenantId } from '../common/protocol/member.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
 import { anonymous } from './credentials.ts';
 import { startDeadline } from './deadline.ts';
 import type { GroupEnv } from './env.ts';

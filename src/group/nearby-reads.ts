@@ -3,8 +3,9 @@
  * behind or removed, the caller falls back to the leader. Such a read never replaces a known
  * leader.
  */
-import { steadyMs } from '../common/runtime/clock.ts';
+
 import type { TenantId } from '../common/protocol/member.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
 import { smallResponseBytes } from '../common/wire/response-size.ts';
 import { callMember, hasFreshnessBound, type MemberResult } from './call.ts';
 import { counters } from './counters.ts';

@@ -7,12 +7,12 @@
  * if the member that should be nearest is consistently slow.
  */
 
-import { steadyMs } from '../common/runtime/clock.ts';
 import { nodeOf } from '../common/cluster/node-list.ts';
-import { configOf } from '../common/settings/config.ts';
-import { foundingSlots } from '../common/protocol/limits.ts';
 import { hintOf, hintsAround, regionOfSlot } from '../common/placement/location-hints.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { configOf } from '../common/settings/config.ts';
 import { type GroupEnv, groupSize } from './env.ts';
 import { groupOf, type Layout } from './group.ts';
 import { knownSlots, layoutOf, nearMember } from './layout.ts';

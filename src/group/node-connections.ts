@@ -2,7 +2,7 @@
  * Limits a self-hosted router's connections to other nodes by the spare files at both ends (docs/decisions/overload.md).
  * The sender has to do this, because the receiver's workerd accepts a connection before any code can refuse it.
  */
-import { jitteredBackoffMs, sleep, steadyMs } from '../common/runtime/clock.ts';
+
 import {
   joinedNodes,
   type NodeList,
@@ -18,10 +18,11 @@ import {
   spareFiles,
   spareShare,
 } from '../common/cluster/spare-files.ts';
-import { configOf } from '../common/settings/config.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { jitteredBackoffMs, sleep, steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
 import type { MemberStub } from '../common/runtime/stubs.ts';
+import { configOf } from '../common/settings/config.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf } from './group.ts';
 import { InFlightCounter } from './in-flight.ts';

@@ -4,7 +4,6 @@
  * must fail costs the members nothing. These functions are pure, and every API uses them.
  */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import {
   checkDelete,
   checkNewTxn,
@@ -25,6 +24,7 @@ import {
   type TxnRequest,
 } from '../common/gen/rpc_pb.js';
 import type { AuditEntry, TenantChangeSchema, TenantQuerySchema } from '../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import { maxMessageBytes, maxRequestBytes } from '../common/protocol/limits.ts';
 import { encodedField, tagOf } from '../common/wire/encoded-fields.ts';
 import {

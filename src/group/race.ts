@@ -2,9 +2,10 @@
  * Locates a router that does not know its region, such as that of an RPC call, which has no `cf`. It calls all
  * members at once, and the first to respond counts as the nearest (docs/decisions/router.md).
  */
+
+import { memberPaths, type TenantId } from '../common/protocol/member.ts';
 import { sleep, steadyMs } from '../common/runtime/clock.ts';
 import { isSelfHosted } from '../common/settings/config.ts';
-import { memberPaths, type TenantId } from '../common/protocol/member.ts';
 import { type Deadline, remainingMs, withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf, type Race } from './group.ts';

@@ -3,9 +3,10 @@
  * reported that the limit is reached, the router rejects the tenant's requests itself until that
  * second is over, so a busy tenant costs one call a second for each router.
  */
+
+import type { RateBucket } from '../common/protocol/rate-buckets.ts';
 import { sleep, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
-import type { RateBucket } from '../common/protocol/rate-buckets.ts';
 import { type Deadline, remainingMs } from './deadline.ts';
 import type { Group } from './group.ts';
 import { type Refused, refused } from './result.ts';

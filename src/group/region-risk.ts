@@ -1,9 +1,9 @@
 /** Decides whether a group on Cloudflare keeps its quorum if any one region fails. */
 import { jurisdictionOf, jurisdictions } from '../common/placement/jurisdiction.ts';
 import { hostRegion, regionOfSlot } from '../common/placement/location-hints.ts';
+import { regionsMin, spreadVoters, votersIn } from '../common/placement/spread.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../common/protocol/member.ts';
 import type { RegionRisk } from '../common/responses/tenant.ts';
-import { regionsMin, spreadVoters, votersIn } from '../common/placement/spread.ts';
 import { type GroupStatus, isInitialized, newestOf } from './status.ts';
 
 /**

@@ -1,5 +1,10 @@
 /** The router's own region, and which regions are near it. */
-import { hintsNear, hostRegion, type LocationHint, type Origin } from '../common/placement/location-hints.ts';
+import {
+  hintsNear,
+  hostRegion,
+  type LocationHint,
+  type Origin,
+} from '../common/placement/location-hints.ts';
 
 /** The regions that host Durable Objects, by round-trip time from each router region. */
 const nearestFirst = {

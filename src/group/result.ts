@@ -1,6 +1,7 @@
 /** A request to a tenant's group, and its result. */
-import { type EtcdErrorName, etcdErrors, isEtcdErrorName } from '../common/protocol/errors.ts';
+
 import type { Failure, Server } from '../common/gen/member_pb.js';
+import { type EtcdErrorName, etcdErrors, isEtcdErrorName } from '../common/protocol/errors.ts';
 import type { MemberCall, MemberResult } from './call.ts';
 import type { Deadline } from './deadline.ts';
 import type { LeaderHint } from './group.ts';

@@ -9,10 +9,16 @@
  * to wait for an unresponsive member, and SentOnce (sent-once.ts) decides which member may get a
  * write.
  */
-import { steadyMs } from '../common/runtime/clock.ts';
+
+import {
+  type Failure,
+  type Redirect,
+  Redirect_Reason,
+  type Server,
+} from '../common/gen/member_pb.js';
 import { beingCreated, type EtcdErrorName } from '../common/protocol/errors.ts';
-import { type Failure, type Redirect, Redirect_Reason, type Server } from '../common/gen/member_pb.js';
 import { foundingSlots } from '../common/protocol/limits.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
 import { type Attempt, callMember, type MemberResult, replyMarginMs } from './call.ts';
 import { CallBudget } from './call-budget.ts';
 import { counters } from './counters.ts';

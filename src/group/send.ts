@@ -5,16 +5,17 @@
  * known, or the reply is not the expected one, the search takes over (search.ts). It continues the
  * request in flight, so it never sends a write again (consensus-rules.md 1).
  */
-import { steadyMs } from '../common/runtime/clock.ts';
+
 import { isDiskFull, measurePath } from '../common/cluster/disk.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
 import { pingTimeoutMs } from '../common/cluster/nodes.ts';
-import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import type { Server } from '../common/gen/member_pb.js';
-import { perIsolate } from '../common/runtime/isolate.ts';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import { memberPaths } from '../common/protocol/member.ts';
 import { mayBeOutdated } from '../common/protocol/outdated-refusals.ts';
 import { rateBucketOf } from '../common/protocol/rate-buckets.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
 import { abortAfter } from '../common/util/abort-after.ts';
 import { awaitReply, callMember, send } from './call.ts';
 import { counters } from './counters.ts';

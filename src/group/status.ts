@@ -3,10 +3,20 @@
  * without a member reports that.
  */
 
-import { furtherSlots, isOnRemovedNode, nodeList, nodeNameOf } from '../common/cluster/node-list.ts';
-import { foundingSlots } from '../common/protocol/limits.ts';
+import {
+  furtherSlots,
+  isOnRemovedNode,
+  nodeList,
+  nodeNameOf,
+} from '../common/cluster/node-list.ts';
 import { locationHints, slotsInRegion } from '../common/placement/location-hints.ts';
-import { type Damage, type MemberStatus, memberPaths, type TenantId } from '../common/protocol/member.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
+import {
+  type Damage,
+  type MemberStatus,
+  memberPaths,
+  type TenantId,
+} from '../common/protocol/member.ts';
 import { inTurn } from '../common/runtime/subrequests.ts';
 import { statusError } from '../common/wire/short-messages.ts';
 import { withTimeout } from './deadline.ts';

@@ -3,12 +3,13 @@
  * start (docs/decisions/router.md). An object stays where its first call created it, so this calls no slot that may
  * not exist yet, unless the request would call it too.
  */
-import { steadyMs } from '../common/runtime/clock.ts';
-import { configOf } from '../common/settings/config.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
-import { foundingSlots } from '../common/protocol/limits.ts';
+
 import { isReplicaSlot } from '../common/placement/location-hints.ts';
+import { foundingSlots } from '../common/protocol/limits.ts';
 import { memberPaths, type TenantId } from '../common/protocol/member.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { perIsolate } from '../common/runtime/isolate.ts';
+import { configOf } from '../common/settings/config.ts';
 import { abortAfter } from '../common/util/abort-after.ts';
 import { type GroupEnv, groupSize } from './env.ts';
 import { contactOf, type Group, groupOf, unresponsiveAfterMs } from './group.ts';

@@ -2,9 +2,10 @@
  * A wide read, such as a list or `getMany`, may have a large reply. The size of the tenant's recent replies
  * predicts whether it is worth a shared call, and how much work it is.
  */
-import { steadyMs } from '../common/runtime/clock.ts';
+
 import { RangeRequest_SortTarget as SortTarget } from '../common/gen/rpc_pb.js';
 import { largeReplyBytes } from '../common/memory/send.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
 import { sharedReplyBytesMax, smallResponseBytes } from '../common/wire/response-size.ts';
 import { InFlightCounter } from './in-flight.ts';
 import type { Sendable } from './prepare.ts';

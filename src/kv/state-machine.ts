@@ -1,5 +1,5 @@
-import type { ConversionError, ConversionStatus } from '../common/reports/conversion.ts';
 import type { CreateToken, TenantSettings } from '../common/gen/tenant_pb.js';
+import type { ConversionError, ConversionStatus } from '../common/reports/conversion.ts';
 import {
   type Applied,
   applyCommands,

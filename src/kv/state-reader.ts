@@ -1,6 +1,5 @@
 /** The reads of the state machine. Most methods only call the module that does the work. */
 
-import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import { checkRange, checkTxn, isReadOnlyTxn } from '../common/etcd/checks.ts';
 import type { Command, MemberRecord } from '../common/gen/command_pb.js';
 import type { KeyChanges, ReadChanges, Revert } from '../common/gen/history_pb.js';
@@ -8,6 +7,7 @@ import type { Increments } from '../common/gen/increment_pb.js';
 import type { KeyValue } from '../common/gen/mvcc_pb.js';
 import type { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from '../common/gen/rpc_pb.js';
 import type { AuditPage, ReadAudit } from '../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import type { Needs } from './access/needs.ts';
 import { overdueLeases } from './access/overdue.ts';
 import { type Caller, permit } from './access/permit.ts';

@@ -2,9 +2,10 @@
  * The running member in this object, as the services, the background work, the peer calls and the
  * slot see it. `RunningMember` implements this interface, and hides its internals behind it.
  */
-import type { EtcdErrorName } from '../common/protocol/errors.ts';
+
 import type { BirthRecord } from '../common/gen/peer_pb.js';
 import type { ApiToken, ShownToken } from '../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import type { Needs } from '../kv/access/needs.ts';
 import type { CommandResult, StateMachine } from '../kv/state-machine.ts';
 import type { RaftCore } from '../raft/core.ts';

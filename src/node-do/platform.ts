@@ -4,19 +4,19 @@
  * messages.
  */
 
-import type { Link } from './network/link.ts';
 import type { MemberGauges } from '../common/cluster/local-members.ts';
-import type { ReturnCheck } from './network/return-check.ts';
-import type { ConversionError } from '../common/reports/conversion.ts';
-import { protocolVersion } from '../common/protocol/limits.ts';
 import type { LocationHint } from '../common/placement/location-hints.ts';
+import { protocolVersion } from '../common/protocol/limits.ts';
 import type { FoundingVerdict } from '../common/protocol/member.ts';
+import type { ConversionError } from '../common/reports/conversion.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
-import type { Span } from '../common/tracing/spans.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
+import type { Span } from '../common/tracing/spans.ts';
 import { currentRulesVersion } from '../kv/common/rules-versions.ts';
 import type { Sql } from '../kv/common/sql.ts';
 import type { Configuration } from '../raft/types.ts';
+import type { Link } from './network/link.ts';
+import type { ReturnCheck } from './network/return-check.ts';
 import type { MemberSettings } from './settings.ts';
 
 /** No member is optional, so that a simulator cannot leave out what production does. */

@@ -1,7 +1,7 @@
 /** A deployment's settings for its members. */
 
-import { type Config, configOf } from '../common/settings/config.ts';
 import { maxQuotaBytes } from '../common/protocol/limits.ts';
+import { type Config, configOf } from '../common/settings/config.ts';
 
 export type MemberSettings = Pick<
   Config,

@@ -4,9 +4,14 @@
  * up.
  */
 
+import {
+  isDefaultId,
+  systemTenant,
+  type TenantId,
+  tenantPattern,
+} from '../common/protocol/member.ts';
 import { dateMs, steadyMs } from '../common/runtime/clock.ts';
 import { configOf } from '../common/settings/config.ts';
-import { isDefaultId, systemTenant, type TenantId, tenantPattern } from '../common/protocol/member.ts';
 import { spelled } from '../common/settings/variable-names.ts';
 import { tenantOfId } from '../control/tenants/by-id.ts';
 import { type Selection, selectTenant } from '../control/tenants/certified.ts';

@@ -6,9 +6,9 @@
  */
 
 import { Hono } from 'hono';
-import { configOf, perEnv, withConfig } from '../common/settings/config.ts';
-import { GrpcCode } from '../common/protocol/errors.ts';
 import { configureMemory } from '../common/memory/budget.ts';
+import { GrpcCode } from '../common/protocol/errors.ts';
+import { configOf, perEnv, withConfig } from '../common/settings/config.ts';
 import { neverFounding } from '../control/tenants/by-id.ts';
 import { countRequest } from '../group/counters.ts';
 import type { RequestContext } from './admission.ts';

@@ -3,9 +3,14 @@
  * only while the variable CHAOS is "true".
  */
 
-import { configOf } from '../common/settings/config.ts';
 import { slotMax } from '../common/etcd/peer-urls.ts';
-import { defaultTenant, memberPaths, type TenantId, tenantPattern } from '../common/protocol/member.ts';
+import {
+  defaultTenant,
+  memberPaths,
+  type TenantId,
+  tenantPattern,
+} from '../common/protocol/member.ts';
+import { configOf } from '../common/settings/config.ts';
 import { withTimeout } from '../group/deadline.ts';
 import { memberStub } from '../group/post.ts';
 import type { RouterEnv } from './env.ts';

@@ -1,6 +1,13 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
-import { configOf, isSelfHosted, lacksFlag, perEnv, withConfig } from '../common/settings/config.ts';
+
 import { fallbackHints, hintsNear, type Origin } from '../common/placement/location-hints.ts';
+import {
+  configOf,
+  isSelfHosted,
+  lacksFlag,
+  perEnv,
+  withConfig,
+} from '../common/settings/config.ts';
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive, RequestOptions } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';

@@ -10,16 +10,16 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../common/runtime/clock.ts';
 import { isDiskFull } from '../common/cluster/disk.ts';
 import { reachesMajority } from '../common/cluster/nodes.ts';
 import { cutOffReason, deploymentHeader } from '../common/cluster/serving-check.ts';
-import { configOf } from '../common/settings/config.ts';
-import { etcdErrors } from '../common/protocol/errors.ts';
 import { etcdVersions } from '../common/etcd/version.ts';
 import { type AlarmMember, AlarmResponseSchema, AlarmType } from '../common/gen/maintenance_pb.js';
 import { MaintenanceQuerySchema } from '../common/gen/member_pb.js';
+import { etcdErrors } from '../common/protocol/errors.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { steadyMs } from '../common/runtime/clock.ts';
+import { configOf } from '../common/settings/config.ts';
 import { hasCaughtUp } from '../control/nodes/caught-up.ts';
 import { joiningNodes } from '../control/nodes/health.ts';
 import { learnClosed } from '../control/tenants/names.ts';

@@ -5,9 +5,9 @@
  * A traced request gets its own env, because env is passed to all code that works for the request.
  */
 
+import type { Server } from '../common/gen/member_pb.js';
 import { steadyMs } from '../common/runtime/clock.ts';
 import { configOf } from '../common/settings/config.ts';
-import type { Server } from '../common/gen/member_pb.js';
 import { beginSpan, beginTrace, parseTraceparent, type Span } from '../common/tracing/spans.ts';
 import type { KeepAlive, MemberCallOutcome, MemberCallSpan, RequestTracer } from '../group/env.ts';
 import type { RouterEnv } from './env.ts';

@@ -6,8 +6,8 @@
  * admitted one. Later requests are not copied, and cost nothing extra.
  */
 
-import { dateMs } from '../common/runtime/clock.ts';
 import { isDefaultId, type TenantId } from '../common/protocol/member.ts';
+import { dateMs } from '../common/runtime/clock.ts';
 import { joinBytes } from '../common/util/bytes.ts';
 import { RegistryError } from '../control/registry.ts';
 import { checkForDeletion } from '../control/tenants/names.ts';

@@ -2,9 +2,10 @@
  * Resolves tenant names, and builds the responses for requests that are rejected before any handler
  * runs.
  */
-import { configOf } from '../common/settings/config.ts';
+
 import { GrpcCode } from '../common/protocol/errors.ts';
 import { tenantPattern, tenantRule } from '../common/protocol/member.ts';
+import { configOf } from '../common/settings/config.ts';
 import { RegistryError } from '../control/registry.ts';
 import type { RouterEnv } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';

@@ -4,7 +4,6 @@
  * IDs that the client sees.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { type EtcdErrorName, etcdErrors, nameOfCode } from '../common/protocol/errors.ts';
 import type { Event } from '../common/gen/mvcc_pb.js';
 import {
   type ResponseHeader,
@@ -15,6 +14,7 @@ import {
   type WatchResponse,
   WatchResponseSchema,
 } from '../common/gen/rpc_pb.js';
+import { type EtcdErrorName, etcdErrors, nameOfCode } from '../common/protocol/errors.ts';
 import { maxMessageBytes } from '../common/protocol/limits.ts';
 import type { WatchHeader, WatchMessage } from './message.ts';
 import type { ResumableWatches } from './session.ts';

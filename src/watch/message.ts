@@ -1,6 +1,7 @@
 /** The parameters of a watch, and the messages that a session's reader receives. */
-import type { EtcdErrorName } from '../common/protocol/errors.ts';
+
 import type { Event } from '../common/gen/mvcc_pb.js';
+import type { EtcdErrorName } from '../common/protocol/errors.ts';
 
 /** Keys are written as in etcd. An empty key means the first one. */
 export interface WatchSpec {

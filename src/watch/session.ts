@@ -8,7 +8,6 @@
  * message. If no member has served a session for minutes, it ends without a message.
  */
 import { create } from '@bufbuild/protobuf';
-import { isEtcdErrorName } from '../common/protocol/errors.ts';
 import {
   type WatchAsk,
   type WatchCanceled,
@@ -16,8 +15,9 @@ import {
   type WatchEvents,
   type WatchTell,
 } from '../common/gen/watch_pb.js';
-import { maxReplyBytes } from '../common/protocol/limits.ts';
 import { Account } from '../common/memory/account.ts';
+import { isEtcdErrorName } from '../common/protocol/errors.ts';
+import { maxReplyBytes } from '../common/protocol/limits.ts';
 import { decodeEvents } from './large-events.ts';
 import type { WatchHeader, WatchMessage, WatchSpec } from './message.ts';
 import { MessageQueue } from './queue.ts';

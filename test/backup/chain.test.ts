@@ -3,12 +3,12 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { SnapshotChunkSchema } from '../../src/common/gen/snapshot_pb.js';
 import { framesOfChain } from '../../src/backup/chain.ts';
 import type { Files } from '../../src/backup/files.ts';
 import { noSavedParts, savePart } from '../../src/backup/parts.ts';
 import { backupsIn, chainOf } from '../../src/backup/saved.ts';
+import { SnapshotChunkSchema } from '../../src/common/gen/snapshot_pb.js';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import {
   type BackupBase,
   type BackupProgress,

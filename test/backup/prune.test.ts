@@ -1,8 +1,8 @@
 /** The names of backups, and which files pruning deletes. */
 import { expect, it } from 'vitest';
-import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 import { prune } from '../../src/backup/prune.ts';
 import { backupsIn, chainOf, folderOf, nameOf, partsNamed } from '../../src/backup/saved.ts';
+import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 
 const hour = 3_600_000;
 const day = 24 * hour;

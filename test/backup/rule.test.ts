@@ -1,7 +1,7 @@
 /** Which tenants need a backup, and which backups a retention rule keeps. */
 import { expect, it } from 'vitest';
-import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 import { isUpToDate, retained } from '../../src/backup/rule.ts';
+import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
 
 const hour = 3_600_000;
 const day = 24 * hour;

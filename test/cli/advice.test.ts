@@ -1,10 +1,10 @@
 /** Tests the advice that the CLI adds to the service's error messages. */
 import { expect, it } from 'vitest';
-import { etcdErrors } from '../../src/common/protocol/errors.ts';
 import { callsWith } from '../../cli/commands/connection.ts';
 import { requestJson } from '../../cli/commands/requests.ts';
 import { explainError } from '../../cli/commands/run.ts';
 import { Calls } from '../../client/calls.ts';
+import { etcdErrors } from '../../src/common/protocol/errors.ts';
 import { hasDataError } from '../../src/control/tenants/errors.ts';
 
 it.each([

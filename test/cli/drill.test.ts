@@ -1,7 +1,5 @@
 /** The parts of a drill that depend on time, with given times, and its tests against faulty stores. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { DrillResult } from '../../src/common/protocol/drill.ts';
-import { memberPaths } from '../../src/common/protocol/member.ts';
 import type { Connection } from '../../cli/commands/connection.ts';
 import type { Status } from '../../cli/commands/deep/members.ts';
 import { compareAssumptions } from '../../cli/commands/drill/assumptions.ts';
@@ -10,6 +8,8 @@ import { driftOf, measureRoundTrips, redact } from '../../cli/commands/drill/pro
 import { ScratchTenant } from '../../cli/commands/drill/scratch.ts';
 import { type Client, connect, QuorateError } from '../../client/index.ts';
 import { callsTo } from '../../client/options.ts';
+import type { DrillResult } from '../../src/common/protocol/drill.ts';
+import { memberPaths } from '../../src/common/protocol/member.ts';
 import { MemberDrill } from '../../src/node-do/peers/drill.ts';
 import { probeBinding, probeSubrequests, probeWake } from '../../src/router/admin/drill-probes.ts';
 import { InvocationMeter, tooManyCalls } from '../support/platform-limits.ts';

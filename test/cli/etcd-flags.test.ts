@@ -7,8 +7,8 @@ import { afterAll, describe, expect, it } from 'vitest';
 import { bridgeFlagsIn, effectiveFlags, settingsIn } from '../../cli/etcd-flags.ts';
 import { jsonLine } from '../../cli/log-format.ts';
 import { defineServe } from '../../cli/serve.ts';
-import { settingsFromEnvironment } from '../../cli/settings.ts';
 import { tlsPolicyOf } from '../../cli/serving/tls-policy.ts';
+import { settingsFromEnvironment } from '../../cli/settings.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-flags-'));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -6,14 +6,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { etcdErrors } from '../../src/common/protocol/errors.ts';
-import {
-  MigrationRequestSchema,
-  type MigrationState,
-  MigrationStateSchema,
-  Migration_Phase as Phase,
-} from '../../src/common/gen/migration_pb.js';
-import { EventSchema } from '../../src/common/gen/mvcc_pb.js';
 import * as actions from '../../cli/migrate/actions.ts';
 import { abortMigration, openUnverified } from '../../cli/migrate/ending.ts';
 import { refusal, unavailable } from '../../cli/migrate/errors.ts';
@@ -23,6 +15,14 @@ import { proxyFor } from '../../cli/migrate/proxy.ts';
 import { type Snapshot, type Source, SourceCompacted } from '../../cli/migrate/source.ts';
 import { type Request, type Target, Tenant } from '../../cli/migrate/target.ts';
 import { QuorateError } from '../../client/index.ts';
+import {
+  MigrationRequestSchema,
+  type MigrationState,
+  MigrationStateSchema,
+  Migration_Phase as Phase,
+} from '../../src/common/gen/migration_pb.js';
+import { EventSchema } from '../../src/common/gen/mvcc_pb.js';
+import { etcdErrors } from '../../src/common/protocol/errors.ts';
 import { endOf } from '../../src/kv/common/position.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { keyValue } from '../../src/kv/state/reply.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { checkOtherPorts } from '../../cli/tenant-certificates.ts';
 import type { Address } from '../../cli/serving/urls.ts';
+import { checkOtherPorts } from '../../cli/tenant-certificates.ts';
 
 const closed = { openDefault: false, apiToken: 'secret' };
 const open = { openDefault: true, apiToken: undefined };

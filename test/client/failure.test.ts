@@ -4,12 +4,7 @@
  * docs/develop/client.md.
  */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import {
-  type CallOptions,
-  type Client,
-  Conflict,
-  type QuorateError,
-} from '../../client/index.ts';
+import { type CallOptions, type Client, Conflict, type QuorateError } from '../../client/index.ts';
 import {
   fakeService,
   fakeTime,

@@ -1,11 +1,6 @@
 /** A service with scripted responses, on a fake clock that advances only when a test moves it. */
 import { vi } from 'vitest';
-import {
-  type Client,
-  type ClientEvent,
-  type ConnectOptions,
-  connect,
-} from '../../client/index.ts';
+import { type Client, type ClientEvent, type ConnectOptions, connect } from '../../client/index.ts';
 
 export interface SentRequest {
   readonly method: string;

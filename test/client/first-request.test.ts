@@ -2,13 +2,13 @@
 /** The first calls of a new deployment whose objects are slow to create, in virtual time. */
 import { registerHooks } from 'node:module';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { quorateStore } from '../../client/entries/hono-rate-limiter.ts';
 import { kvNamespace } from '../../client/entries/kv.ts';
 import { quorateProvider } from '../../client/entries/openfeature.ts';
 import { fixedWindow, rateLimiter, tokenBucket } from '../../client/entries/rate-limit.ts';
 import { type Client, connect } from '../../client/index.ts';
+import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
 import type { QuorateEnv } from '../../src/embed/open-store.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
@@ -20,7 +20,9 @@ const hooks = registerHooks({
   resolve: (name, context, next) =>
     next(name === 'cloudflare:workers' ? 'data:text/javascript,' : name, context),
 });
-const { openStore } = await import('../../src/embed/open-store.ts').finally(() => hooks.deregister());
+const { openStore } = await import('../../src/embed/open-store.ts').finally(() =>
+  hooks.deregister(),
+);
 
 class NewDeployment extends Fleet {
   isDown: (tenant: string, slot: number) => boolean = () => false;

@@ -1,7 +1,7 @@
 /** Locks whose clients disconnect, lose responses, or continue in another request. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { type Client, connect } from '../../client/index.ts';
+import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { WatchSession } from '../../src/group/watch/session.ts';
 import { attachmentOf } from '../../src/node-do/watch/attachments.ts';

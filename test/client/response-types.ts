@@ -3,10 +3,6 @@
  * responses fit them. `npm run types` checks it, and nothing runs it.
  */
 import type * as v from 'valibot';
-import type { LocationHint } from '../../src/common/placement/location-hints.ts';
-import type { Tenant } from '../../src/common/responses/tenant.ts';
-import type { V1 } from '../../src/common/responses/v1.ts';
-import type { tenantPatch } from '../../src/common/settings/tenant-settings.ts';
 import { checkOptions } from '../../client/check-options.ts';
 import type { WireCounter } from '../../client/counter.ts';
 import type { WireLease as ListedLease, WireLock } from '../../client/directory.ts';
@@ -20,11 +16,15 @@ import type { WireAcquisition } from '../../client/lock.ts';
 import type { WireMe } from '../../client/me.ts';
 import type { WireTxnResult } from '../../client/txn.ts';
 import type { WireChange } from '../../client/watch.ts';
+import type { LocationHint } from '../../src/common/placement/location-hints.ts';
+import type { Tenant } from '../../src/common/responses/tenant.ts';
+import type { V1 } from '../../src/common/responses/v1.ts';
+import type { tenantPatch } from '../../src/common/settings/tenant-settings.ts';
+import type * as store from '../../src/embed/types.ts';
 import type { tenantBody } from '../../src/router/admin/tenant-schemas.ts';
 import type { tokenBody } from '../../src/router/rest/access/tokens.ts';
 import type { readKeyQuery } from '../../src/router/rest/keys/read-key.ts';
 import type { listQuery } from '../../src/router/rest/list/list.ts';
-import type * as store from '../../src/embed/types.ts';
 
 /** JSON has no `undefined`. */
 type Sent<T> = T extends string ? T : { [Field in keyof T]: Sent<Exclude<T[Field], undefined>> };

@@ -46,7 +46,11 @@ it.each([
 it.each([
   ['client/join.ts', /'LeaseNotFound',\s+false,\s+'[^']*retired/, 'node-do/service/writes.ts'],
   ['client/failures.ts', / in the header Authorization: Bearer'/, 'router/surfaces.ts'],
-  ['cli/commands/apply/check.ts', /'size: [^']*a member on every node/, 'control/tenants/change.ts'],
+  [
+    'cli/commands/apply/check.ts',
+    /'size: [^']*a member on every node/,
+    'control/tenants/change.ts',
+  ],
   [
     'cli/commands/run.ts',
     / already has data; to keep it, send "adopt": true`/,
@@ -58,7 +62,11 @@ it.each([
     /`quorate-grpc: client certificate rejected/,
     'cli/bridge/listener/connections.ts',
   ],
-  ['cli/bridge/common/status.ts', /\['Client certificate required'/, 'cli/bridge/listener/refusals.ts'],
+  [
+    'cli/bridge/common/status.ts',
+    /\['Client certificate required'/,
+    'cli/bridge/listener/refusals.ts',
+  ],
   ['cli/bridge/common/status.ts', /'grpc: error unmarshalling request'/, 'router/etcd/format.ts'],
   ['problemOfCheck', /`\[-\]\$\{name\} failed: \$\{reason\}/, 'router/health.ts'],
   ['setupAdvice', /returned an invalid reply/, 'group/call.ts'],

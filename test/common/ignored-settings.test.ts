@@ -1,8 +1,8 @@
 /** No setting is ignored silently, and messages spell variables as the deployment must. */
 import { beforeEach, expect, it, vi } from 'vitest';
+import { variablesHelp } from '../../cli/settings.ts';
 import { devVariables } from '../../scripts/dev/variables.ts';
 import { ownEnv } from '../../src/common/settings/config.ts';
-import { variablesHelp } from '../../cli/settings.ts';
 import { noDestination } from '../../src/control/backups/storage.ts';
 import { beginIsolate } from '../support/isolate.ts';
 

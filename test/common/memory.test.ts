@@ -3,11 +3,11 @@
  * holders.
  */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { configOf } from '../../src/common/settings/config.ts';
 import { Account, CacheAccount } from '../../src/common/memory/account.ts';
 import { configureMemory, memoryBudget } from '../../src/common/memory/budget.ts';
 import { sendCounted } from '../../src/common/memory/send.ts';
 import { Reservation, Share } from '../../src/common/memory/share.ts';
+import { configOf } from '../../src/common/settings/config.ts';
 
 const MiB = 1024 * 1024;
 

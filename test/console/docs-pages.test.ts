@@ -2,9 +2,9 @@
 import { globSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
-import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
 import { chaptersOf, idOf, searchChapters } from '../../console/reference/book.ts';
 import { movedPages, redirectOf } from '../../console/reference/moved-pages.ts';
+import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
 
 /** The pages of 0.1.0. Never remove a name: add it to `movedPages` instead. */
 const released = `running console client recipes cli customers tenants own-worker operations backups

@@ -3,9 +3,6 @@
  * series.
  */
 import { describe, expect, test } from 'vitest';
-import { mergeMinutes, minuteMs } from '../../src/common/reports/activity.ts';
-import { locationHints } from '../../src/common/placement/location-hints.ts';
-import type { TenantId } from '../../src/common/protocol/member.ts';
 import { ticksOf } from '../../console/pages/keys/timeline/ticks.ts';
 import {
   changesBetween,
@@ -17,6 +14,9 @@ import {
 import { gapsOf, hourPlots } from '../../console/pages/overview/series.ts';
 import { snippetsFor } from '../../console/pages/overview/snippets.ts';
 import { regionNames } from '../../console/shared/regions.ts';
+import { locationHints } from '../../src/common/placement/location-hints.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
+import { mergeMinutes, minuteMs } from '../../src/common/reports/activity.ts';
 import { Activity } from '../../src/node-do/upkeep/activity.ts';
 import type { Report } from '../../src/router/rest/cluster/report.ts';
 import { diagnose } from '../../src/router/rest/overview/diagnose.ts';

@@ -3,9 +3,9 @@
  */
 import { createHmac } from 'node:crypto';
 import { beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
 import type { TenantUsage } from '../../src/common/reports/usage.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { commit } from '../../src/control/registry.ts';
 import { alertsOf } from '../../src/control/rows/alerts.ts';
 import { reportUsage, saveReport } from '../../src/control/usage/reports.ts';

@@ -6,13 +6,13 @@
 
 import { create } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { BackupCloseSchema } from '../../src/common/gen/backup_pb.js';
 import { StorageError } from '../../src/backup/files.ts';
 import { framesOf } from '../../src/backup/format.ts';
 import { contentOf } from '../../src/backup/parts.ts';
 import { R2Files } from '../../src/backup/r2.ts';
 import { backupsIn, ownerOf } from '../../src/backup/saved.ts';
+import { BackupCloseSchema } from '../../src/common/gen/backup_pb.js';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { scheduleBackups } from '../../src/control/backups/round.ts';
 import { commit, readRows } from '../../src/control/registry.ts';
 import { runDueJobs } from '../../src/control/runner.ts';

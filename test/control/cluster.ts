@@ -1,6 +1,5 @@
 /** A simulated self-hosted cluster, whose nodes can be down or be replaced. */
 import { expect, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import {
   encodeList,
   founderSlots,
@@ -14,6 +13,7 @@ import {
 } from '../../src/common/cluster/node-list.ts';
 import { nodeHeaders, pingStatus } from '../../src/common/cluster/nodes.ts';
 import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { moveWithoutJob } from '../../src/control/members/group-move.ts';
 import {
   changeNodes,

@@ -1,9 +1,9 @@
 /** USAGE_REPORTS=daily: what reaches the registry when, and what backups conclude from it. */
 import { afterEach, expect, test } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import type { MemberReport } from '../../src/common/reports/usage.ts';
-import { dayMs } from '../../src/common/util/parse-time.ts';
 import { isUpToDate } from '../../src/backup/rule.ts';
+import type { MemberReport } from '../../src/common/reports/usage.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { dayMs } from '../../src/common/util/parse-time.ts';
 import { commit } from '../../src/control/registry.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';

@@ -1,8 +1,8 @@
 // @module-tag long
 /** With MEMBERS=1, `default` grows to every node, even if the cluster is rolled back meanwhile. */
 import { expect, it } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { defaultTenant, systemTenant } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { shrinkToSlot } from '../../src/control/members/group-move.ts';
 import { balanceGroup, growBuiltInGroups } from '../../src/control/nodes/balance.ts';
 import type { ControlContext } from '../../src/control/registry.ts';

@@ -1,10 +1,15 @@
 /** Only API_TOKEN can inject a fault, and only into a scratch tenant, which does not outlive its drill. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { asScratchId, isScratchId, scratchLifetimeMs, scratchNameOf } from '../../src/common/protocol/drill.ts';
-import { jurisdictionOf } from '../../src/common/placement/jurisdiction.ts';
-import { memberPaths } from '../../src/common/protocol/member.ts';
 import type { Files } from '../../src/backup/files.ts';
 import { folderOf, nameOf } from '../../src/backup/saved.ts';
+import { jurisdictionOf } from '../../src/common/placement/jurisdiction.ts';
+import {
+  asScratchId,
+  isScratchId,
+  scratchLifetimeMs,
+  scratchNameOf,
+} from '../../src/common/protocol/drill.ts';
+import { memberPaths } from '../../src/common/protocol/member.ts';
 import { pageOfBackups } from '../../src/control/restore/unlisted.ts';
 import { newDefaultId, newIdIn } from '../../src/control/tenants/names.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';

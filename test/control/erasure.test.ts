@@ -1,8 +1,8 @@
 // @module-tag long
 /** An erasure removes one customer's tenants and backups, and nobody else's. */
 import { describe, expect, test } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { connectAdmin } from '../../client/entries/admin.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { commit } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { type Deployment, minute } from '../sim/disaster.ts';

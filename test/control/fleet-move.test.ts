@@ -1,9 +1,9 @@
 // @module-tag long
 /** Moves between regions, the leader's region and automatic replacement, in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { dateMs } from '../../src/common/runtime/clock.ts';
 import type { TenantUsage } from '../../src/common/reports/usage.ts';
 import { usageEveryMs } from '../../src/common/reports/usage.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 import { replaceMembers } from '../../src/control/members/loop.ts';
 import { commit, readRow } from '../../src/control/registry.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
 import { connect } from '../../client/index.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { Bucket, Deployment, minute } from '../sim/disaster.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -1,8 +1,8 @@
 /** The connections of a registry member's jobs, and the width of their passes. */
 import { describe, expect, test } from 'vitest';
+import { R2Files } from '../../src/backup/r2.ts';
 import { sleep, steadyMs } from '../../src/common/runtime/clock.ts';
 import { limited, type Target } from '../../src/common/runtime/subrequests.ts';
-import { R2Files } from '../../src/backup/r2.ts';
 import { JobConnections } from '../../src/control/jobs/connections.ts';
 import { type Cursor, continuePass, type PassProgress } from '../../src/control/jobs/pass.ts';
 import type { Seat } from '../../src/control/jobs/width.ts';

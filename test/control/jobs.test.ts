@@ -1,7 +1,7 @@
 /** The job runner, and the list of jobs. */
 import { beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { memberPaths } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { dueKey, failureKey, parseJobKey } from '../../src/control/jobs/job.ts';
 import { commit, readRow, readRows } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';

@@ -3,9 +3,9 @@
  * first call beyond them (Cluster.countCall).
  */
 import { afterEach, expect, test } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { NotSent } from '../../src/common/cluster/nodes.ts';
 import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { limited } from '../../src/common/runtime/subrequests.ts';
 import { readRow } from '../../src/control/registry.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';

@@ -1,8 +1,8 @@
 // @module-tag long
 /** Nodes that stay down, and the copies that they leave behind, in a simulated cluster. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { shrinkToSlot } from '../../src/control/members/group-move.ts';
 import { wipeSlots } from '../../src/control/members/slots.ts';
 import { registeredIdOf } from '../../src/control/tenants/names.ts';

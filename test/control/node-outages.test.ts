@@ -1,8 +1,8 @@
 // @module-tag long
 /** The messages about lost nodes, and the request with which an outside monitor checks the registry. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { dateMs, steadyMs } from '../../src/common/runtime/clock.ts';
 import type { NodeOutage } from '../../src/common/reports/registry-health.ts';
+import { dateMs, steadyMs } from '../../src/common/runtime/clock.ts';
 import { bodyOf } from '../../src/control/alerts/job.ts';
 import { recordOutage } from '../../src/control/alerts/nodes.ts';
 import { commit } from '../../src/control/registry.ts';

@@ -1,9 +1,9 @@
 // @module-tag long
 /** A registry that was recovered alone, and has lost the end of an operation. */
 import { expect } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { TenantSettings_State } from '../../src/common/gen/tenant_pb.js';
 import type { TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { discardSuccessor } from '../../src/control/tenants/successor.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';

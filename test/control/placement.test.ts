@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest';
-import { type NodeList, newSlotAt, nodeOf, slotOfJoined } from '../../src/common/cluster/node-list.ts';
+import {
+  type NodeList,
+  newSlotAt,
+  nodeOf,
+  slotOfJoined,
+} from '../../src/common/cluster/node-list.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { desiredVoters, type Health } from '../../src/control/placement.ts';
 import type { GroupEnv } from '../../src/group/env.ts';

@@ -1,10 +1,10 @@
 /** The registry's own quota, and how its trouble becomes known. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { configOf } from '../../src/common/settings/config.ts';
 import { AlarmRequest_AlarmAction, AlarmType } from '../../src/common/gen/maintenance_pb.js';
 import { maxQuotaBytes } from '../../src/common/protocol/limits.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { configOf } from '../../src/common/settings/config.ts';
 import { type ControlContext, commit, sendToRegistry } from '../../src/control/registry.ts';
 import { dayOf } from '../../src/control/usage/daily.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';

@@ -4,8 +4,8 @@ import { transformSync } from 'esbuild';
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { type Bundle, bundleFile, compile } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
-import { dayMs } from '../../src/common/util/parse-time.ts';
 import { isUpToDate } from '../../src/backup/rule.ts';
+import { dayMs } from '../../src/common/util/parse-time.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { releasedScript } from '../support/released-worker.ts';
 

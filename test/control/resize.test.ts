@@ -1,9 +1,9 @@
 // @module-tag long
 /** Resizes, restores and node changes all use the move loop. These tests run in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { dateMs } from '../../src/common/runtime/clock.ts';
 import { adoptList, type NodeList, nodeOf } from '../../src/common/cluster/node-list.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
+import { dateMs } from '../../src/common/runtime/clock.ts';
 import { dueKey, jobIds } from '../../src/control/jobs/job.ts';
 import { Acme, europe, minuteMs } from '../sim/fleet-members.ts';
 import { restoreClock } from '../support/real-clock.ts';

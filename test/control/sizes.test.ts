@@ -1,8 +1,8 @@
 /** How many members a tenant has on a single node, and how it grows when more nodes join. */
 import { beforeEach, expect, it } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { adoptList, type NodeList } from '../../src/common/cluster/node-list.ts';
 import type { MemberStatus, TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { readSizes } from '../../src/control/nodes/sizes.ts';
 import { desiredVoters } from '../../src/control/placement.ts';
 import { wantedVoters } from '../../src/control/rows/wanted-voters.ts';

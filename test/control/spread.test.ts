@@ -1,7 +1,7 @@
 /** Where members are created on Cloudflare, and how a group that depends on one region is reported. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import type { TenantId } from '../../src/common/protocol/member.ts';
 import { hintsOfSlot } from '../../src/common/placement/spread.ts';
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { regionRisk } from '../../src/group/region-risk.ts';
 import { Acme, europe, minuteMs, pacific } from '../sim/fleet-members.ts';
 import { restoreClock } from '../support/real-clock.ts';

@@ -1,7 +1,7 @@
 /** The control plane on a node whose clock is wrong (consensus rule 21). The members' clocks are right. */
 import { expect, test } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { systemTenant } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { dayMs } from '../../src/common/util/parse-time.ts';
 import { duePrefix, parseJobKey } from '../../src/control/jobs/job.ts';
 import { prefixEnd, readPage } from '../../src/control/registry.ts';

@@ -4,10 +4,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { Gateway } from '../support/gateway.ts';
-import { withServer } from '../support/server.ts';
 import { differences } from '../methods/conformance/bad-input/run.ts';
 import { rows } from '../methods/conformance/bad-input/table.ts';
+import { Gateway } from '../support/gateway.ts';
+import { withServer } from '../support/server.ts';
 
 const betweenMs = 20;
 

@@ -8,17 +8,11 @@ import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { frame } from '../../src/common/wire/frames.ts';
 import { splitAddress } from '../../cli/bridge/listener/address.ts';
+import { frame } from '../../src/common/wire/frames.ts';
 import { type Bridge, startBridge } from '../support/bridge.ts';
 import { certPath } from '../support/cert-path.ts';
-import {
-  clientPreface,
-  flags,
-  headerBlock,
-  http2Frame,
-  types,
-} from '../support/http2-frames.ts';
+import { clientPreface, flags, headerBlock, http2Frame, types } from '../support/http2-frames.ts';
 import { openSocket } from '../support/raw-grpc.ts';
 import { emptyMessage, type StubService, startStubService } from '../support/stub-service.ts';
 

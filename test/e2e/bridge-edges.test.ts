@@ -9,8 +9,8 @@ import type { Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { frame } from '../../src/common/wire/frames.ts';
 import { cancellationLimits } from '../../cli/bridge/grpc/sessions.ts';
+import { frame } from '../../src/common/wire/frames.ts';
 import { type Bridge, startBridge } from '../support/bridge.ts';
 import {
   clientPreface,

@@ -1,6 +1,7 @@
 /** A bridge in front of three real nodes, while the node that it uses is frozen or killed. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, it, vi } from 'vitest';
+import { readCluster } from '../../cli/serving/cluster-file.ts';
 import { cutOffReason } from '../../src/common/cluster/serving-check.ts';
 import {
   MemberListRequestSchema,
@@ -16,7 +17,6 @@ import {
   WatchRequestSchema,
   WatchResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
-import { readCluster } from '../../cli/serving/cluster-file.ts';
 import { GrpcClient, startBridge } from '../support/bridge.ts';
 import { withNodes } from '../support/nodes.ts';
 import type { Server } from '../support/server.ts';

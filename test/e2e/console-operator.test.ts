@@ -9,13 +9,7 @@ import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { backupKey } from '../support/backup-keys.ts';
-import {
-  checkPage,
-  isBrowserMissing,
-  openBrowser,
-  tabTo,
-  withPage,
-} from '../support/browser.ts';
+import { checkPage, isBrowserMissing, openBrowser, tabTo, withPage } from '../support/browser.ts';
 import { type Server, startServer } from '../support/server.ts';
 import { waits } from '../support/waits.ts';
 

@@ -10,13 +10,7 @@ import type { Browser, Page } from 'playwright-core';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { type Overview, overviewSchema } from '../../src/common/responses/overview.ts';
-import {
-  checkPage,
-  isBrowserMissing,
-  openBrowser,
-  tabTo,
-  withPage,
-} from '../support/browser.ts';
+import { checkPage, isBrowserMissing, openBrowser, tabTo, withPage } from '../support/browser.ts';
 import { withNodes } from '../support/nodes.ts';
 import { type Server, startServer } from '../support/server.ts';
 import { waits } from '../support/waits.ts';

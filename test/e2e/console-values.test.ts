@@ -2,13 +2,7 @@
 /** The Keys page with a real kube-apiserver's data, other protobuf values, and secrets. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import {
-  checkPage,
-  isBrowserMissing,
-  openBrowser,
-  tabTo,
-  withPage,
-} from '../support/browser.ts';
+import { checkPage, isBrowserMissing, openBrowser, tabTo, withPage } from '../support/browser.ts';
 import { readSample, samplePassword } from '../support/kubernetes-sample.ts';
 import { type Server, startServer } from '../support/server.ts';
 

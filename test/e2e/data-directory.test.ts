@@ -5,8 +5,8 @@ import { copyFileSync, readdirSync, readFileSync, rmSync, truncateSync } from 'n
 import { request } from 'node:http';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import type { DiskSpace } from '../../src/common/cluster/disk.ts';
 import { databaseOf, databasesDirectory, objectIdOf } from '../../cli/serving/database-files.ts';
+import type { DiskSpace } from '../../src/common/cluster/disk.ts';
 import { type Server, withServer } from '../support/server.ts';
 import { waits } from '../support/waits.ts';
 

@@ -14,7 +14,17 @@ import { waits } from '../support/waits.ts';
 it('leaves no process or file behind if it stops during that build', async () => {
   const clone = mkdtempSync(join(tmpdir(), 'quorate-dev-'));
   onTestFinished(() => rmSync(clone, { recursive: true, force: true }));
-  const copied = ['src', 'cli', 'client', 'console', 'scripts', 'docs', 'README.md', 'LICENSE', 'CHANGELOG.md'];
+  const copied = [
+    'src',
+    'cli',
+    'client',
+    'console',
+    'scripts',
+    'docs',
+    'README.md',
+    'LICENSE',
+    'CHANGELOG.md',
+  ];
   for (const name of [...copied, 'package.json', 'tsconfig.json', 'wrangler.toml'])
     cpSync(name, join(clone, name), { recursive: true });
   symlinkSync(resolve('node_modules'), join(clone, 'node_modules'));

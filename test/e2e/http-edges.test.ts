@@ -3,11 +3,11 @@
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { Gateway } from '../support/gateway.ts';
-import { withServer } from '../support/server.ts';
 import { differenceOf } from '../methods/conformance/http/send.ts';
 import { socketCalls, socketDifference, socketLease } from '../methods/conformance/http/sockets.ts';
 import { edges } from '../methods/conformance/http/table.ts';
+import { Gateway } from '../support/gateway.ts';
+import { withServer } from '../support/server.ts';
 
 it(`${edges.length} unusual requests get the responses in the table`, async () => {
   await withServer({ members: 1 }, async ({ url }) => {

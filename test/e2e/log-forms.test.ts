@@ -1,8 +1,8 @@
 // @module-tag long
 /** A release that cannot read packed log rows refuses the store, and leaves it intact. */
 import { expect, it } from 'vitest';
-import { buildWorker, readCompatibility } from '../../scripts/build-worker.ts';
 import type { WorkerCode } from '../../cli/serving/workerd-config.ts';
+import { buildWorker, readCompatibility } from '../../scripts/build-worker.ts';
 import { Gateway, prefixEnd } from '../support/gateway.ts';
 import { membersInSync } from '../support/members-in-sync.ts';
 import { releasedScript } from '../support/released-worker.ts';

@@ -8,13 +8,13 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
+import { alarmCases } from '../methods/conformance/bad-input/maintenance.ts';
+import { differences } from '../methods/conformance/bad-input/run.ts';
 import { Gateway } from '../support/gateway.ts';
 import { membersInSync } from '../support/members-in-sync.ts';
 import { withServer } from '../support/server.ts';
 import { numberFromEnvironment } from '../support/settings.ts';
 import { withTenant } from '../support/shared-server.ts';
-import { alarmCases } from '../methods/conformance/bad-input/maintenance.ts';
-import { differences } from '../methods/conformance/bad-input/run.ts';
 
 const hashKeys = numberFromEnvironment('HASH_KEYS', 20_000);
 

@@ -11,13 +11,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { assertLinearizable } from '../../cli/linearizability/check.ts';
-import {
-  get,
-  History,
-  isCompleted,
-  isWrite,
-  put,
-} from '../../cli/linearizability/history.ts';
+import { get, History, isCompleted, isWrite, put } from '../../cli/linearizability/history.ts';
 import { Gateway } from '../support/gateway.ts';
 import { assertRevisions } from '../support/history/revisions.ts';
 import { Random } from '../support/random.ts';

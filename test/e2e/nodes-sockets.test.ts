@@ -4,16 +4,16 @@ import { execFileSync } from 'node:child_process';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { WebSocket } from 'undici';
 import { expect, it, vi } from 'vitest';
+import { type Cluster, listOf, readCluster } from '../../cli/serving/cluster-file.ts';
 import { buildWorker } from '../../scripts/build-worker.ts';
 import type { NodeList } from '../../src/common/cluster/node-list.ts';
 import { nodeHeaders } from '../../src/common/cluster/nodes.ts';
-import { socketsMax } from '../../src/node-do/network/open-sockets.ts';
 import {
   BirthAnswerSchema,
   BirthQuestionSchema,
   EnvelopeSchema,
 } from '../../src/common/gen/peer_pb.js';
-import { type Cluster, listOf, readCluster } from '../../cli/serving/cluster-file.ts';
+import { socketsMax } from '../../src/node-do/network/open-sockets.ts';
 import { freePort } from '../support/free-port.ts';
 import { Gateway } from '../support/gateway.ts';
 import { withNodes } from '../support/nodes.ts';

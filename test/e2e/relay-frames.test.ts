@@ -14,12 +14,7 @@ import { certPath } from '../support/cert-path.ts';
 import { freePort } from '../support/free-port.ts';
 import { NodesLoad } from '../support/nodes-load.ts';
 import { Program } from '../support/program.ts';
-import {
-  exchangeToken,
-  rawExchange,
-  rawExchanges,
-  rawRequest,
-} from '../support/raw-exchanges.ts';
+import { exchangeToken, rawExchange, rawExchanges, rawRequest } from '../support/raw-exchanges.ts';
 import { openSocket } from '../support/raw-grpc.ts';
 import { type ServedNode, serveNodes } from '../support/served-nodes.ts';
 import { waits } from '../support/waits.ts';

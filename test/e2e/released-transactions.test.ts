@@ -1,8 +1,8 @@
 // @module-tag long
 /** Transactions while routers or members run a release, as during an upgrade or a rollback. */
 import { expect, it } from 'vitest';
-import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import { type Client, connect, type Transaction } from '../../client/index.ts';
+import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import { mixedWorker, type Stage } from '../support/mixed-worker.ts';
 import { releasedClient } from '../support/released-client.ts';
 import { nightlyIfOlder, type Release, releases } from '../support/released-worker.ts';

@@ -13,12 +13,12 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Etcd3 } from 'etcd3';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { identifyProcess, isAlive, type ProcessIdentity } from '../../cli/serving/processes.ts';
 import {
   WatchRequestSchema,
   type WatchResponse,
   WatchResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
-import { identifyProcess, isAlive, type ProcessIdentity } from '../../cli/serving/processes.ts';
 import { GrpcClient } from '../support/bridge.ts';
 import { Gateway } from '../support/gateway.ts';
 import { waits } from '../support/waits.ts';

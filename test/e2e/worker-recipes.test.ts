@@ -5,9 +5,9 @@ import { setTimeout } from 'node:timers/promises';
 import { build } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare, Response } from 'miniflare';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
 import { type Client, connect } from '../../client/index.ts';
 import { msOf } from '../../client/time.ts';
+import { readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
 import { waits } from '../support/waits.ts';
 
 const page = readFileSync('docs/develop/worker-recipes.md', 'utf8');

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { processTree } from '../../bench/support/children.ts';
 import { connect } from '../../client/index.ts';
+import { installedWorkerd } from '../methods/workerd/versions.ts';
 import { freePort } from '../support/free-port.ts';
 import { NodesLoad } from '../support/nodes-load.ts';
 import { Program } from '../support/program.ts';
 import { waits } from '../support/waits.ts';
-import { installedWorkerd } from '../methods/workerd/versions.ts';
 
 const shipped = installedWorkerd('workerd');
 const other = installedWorkerd(process.env.TEST_WORKERD ?? 'workerd-memory-limit');

@@ -1,7 +1,6 @@
 /** The admission gate in virtual time, in front of a thread that each request occupies for a while. */
 import { create } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { restartSteadyClock, sleep, steadyMs } from '../../src/common/runtime/clock.ts';
 import { nodeLoad } from '../../src/common/cluster/node-load.ts';
 import {
   DeleteRangeRequestSchema,
@@ -9,6 +8,7 @@ import {
   RangeRequestSchema,
 } from '../../src/common/gen/rpc_pb.js';
 import type { TenantId } from '../../src/common/protocol/member.ts';
+import { restartSteadyClock, sleep, steadyMs } from '../../src/common/runtime/clock.ts';
 import { gate } from '../../src/group/admission/gate.ts';
 import { Lane } from '../../src/group/admission/lane.ts';
 import { operator } from '../../src/group/credentials.ts';

@@ -1,7 +1,7 @@
 /** The runtime cannot end a framed request whose client has disconnected, so the router does. */
 import { expect, it, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { groupOf } from '../../src/group/group.ts';

@@ -5,9 +5,9 @@
 
 import { create } from '@bufbuild/protobuf';
 import { afterAll, expect, test } from 'vitest';
-import { restartSteadyClock, steadyMs } from '../../src/common/runtime/clock.ts';
 import { RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
+import { restartSteadyClock, steadyMs } from '../../src/common/runtime/clock.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import type { MemberOp } from '../../src/group/prepare.ts';

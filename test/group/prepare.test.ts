@@ -7,7 +7,12 @@ import {
   RevokeTokenSchema,
   TenantSettingsSchema,
 } from '../../src/common/gen/tenant_pb.js';
-import { memberName, parseMemberName, systemTenant, tenantPattern } from '../../src/common/protocol/member.ts';
+import {
+  memberName,
+  parseMemberName,
+  systemTenant,
+  tenantPattern,
+} from '../../src/common/protocol/member.ts';
 import { prepareTenantChange, prepareTenantQuery } from '../../src/group/prepare.ts';
 
 test('tenant changes are prepared as writes, and tenant queries as reads', () => {

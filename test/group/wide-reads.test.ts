@@ -1,10 +1,10 @@
 /** Short lists and reads of several keys share calls, and large ones are not sent twice. */
 import { create } from '@bufbuild/protobuf';
 import { beforeEach, expect, it, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { MemberReplySchema } from '../../src/common/gen/member_pb.js';
 import { RangeRequestSchema, TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { operator } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { type PreparedRequest, prepareRange, prepareTxn } from '../../src/group/prepare.ts';

@@ -6,7 +6,11 @@ import {
   isReadOnlyTxn,
   isSerializableTxn,
 } from '../../src/common/etcd/checks.ts';
-import { CompareSchema, type RequestOpSchema, TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import {
+  CompareSchema,
+  type RequestOpSchema,
+  TxnRequestSchema,
+} from '../../src/common/gen/rpc_pb.js';
 import { binaryString, IntervalSet } from '../../src/common/util/intervals.ts';
 import { bytes } from './support.ts';
 

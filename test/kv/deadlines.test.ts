@@ -1,8 +1,8 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { deadlineOf, expiryOf, fixedLeaseId } from '../../src/common/keys/fixed-leases.ts';
 import { EtcdLeaseSchema } from '../../src/common/gen/etcd_file_pb.js';
 import { Compare_CompareResult as Result } from '../../src/common/gen/rpc_pb.js';
+import { deadlineOf, expiryOf, fixedLeaseId } from '../../src/common/keys/fixed-leases.ts';
 import { FixedLeases } from '../../src/kv/state/fixed-leases.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { bucketsOf, save } from '../cli/etcd-file/support.ts';

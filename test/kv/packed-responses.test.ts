@@ -1,7 +1,7 @@
 /** Rules 19 pack stored responses, which must change nothing but the rows. */
 import { describe, expect, test } from 'vitest';
-import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { memoryBudget } from '../../src/common/memory/budget.ts';
+import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { decodeChunk } from '../../src/kv/snapshot/format.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';

@@ -1,7 +1,10 @@
 /** The cost of a scan depends on the keys that it returns, not on the length of their history. */
 import { create } from '@bufbuild/protobuf';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { RangeRequest_SortOrder as Order, RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import {
+  RangeRequest_SortOrder as Order,
+  RangeRequestSchema,
+} from '../../src/common/gen/rpc_pb.js';
 import { bytes, compact, del, Machine, type RangeInit, set, text, zero } from './support.ts';
 
 const everything = { key: bytes('a'), rangeEnd: bytes('z') };

@@ -4,9 +4,9 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { configOf } from '../../src/common/settings/config.ts';
 import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
 import { type MemberRequest, PingSchema } from '../../src/common/gen/member_pb.js';
+import { configOf } from '../../src/common/settings/config.ts';
 import type { AutoCompaction } from '../../src/common/settings/settings.ts';
 import { addRole, addUser, enable, grantRole } from '../kv/auth/support.ts';
 import { raise } from '../kv/maintenance.ts';

@@ -4,7 +4,10 @@
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { LeaseLeasesRequestSchema, LeaseLeasesResponseSchema } from '../../src/common/gen/rpc_pb.js';
+import {
+  LeaseLeasesRequestSchema,
+  LeaseLeasesResponseSchema,
+} from '../../src/common/gen/rpc_pb.js';
 import { decodeBatch } from '../../src/kv/common/batch.ts';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';
 import type { Cluster } from '../sim/cluster.ts';

@@ -5,7 +5,11 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
-import { WatchAskSchema, WatchCreateSchema, WatchTellSchema } from '../../src/common/gen/watch_pb.js';
+import {
+  WatchAskSchema,
+  WatchCreateSchema,
+  WatchTellSchema,
+} from '../../src/common/gen/watch_pb.js';
 import { thisCode } from '../../src/node-do/platform.ts';
 import { loadIdentity } from '../../src/node-do/storage/identity.ts';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';

@@ -1,8 +1,8 @@
 /** Members behind links with little bandwidth (docs/decisions/links.md). */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { Link } from '../../src/node-do/network/link.ts';
 import { ChangeMembershipSchema } from '../../src/common/gen/member_pb.js';
+import { Link } from '../../src/node-do/network/link.ts';
 import { NarrowLink } from '../sim/bandwidth.ts';
 import type { Cluster, ClusterOptions } from '../sim/cluster.ts';
 import { errorIn } from '../sim/members.ts';

@@ -1,8 +1,8 @@
 /** The router and three members that share one isolate's memory budget, in virtual time. */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { memberPaths, parseMemberName } from '../../src/common/protocol/member.ts';
 import { memoryBudget, type StageName } from '../../src/common/memory/budget.ts';
 import { Share } from '../../src/common/memory/share.ts';
+import { memberPaths, parseMemberName } from '../../src/common/protocol/member.ts';
 import { memberPathOf } from '../../src/common/wire/short-messages.ts';
 import { serveClientCall } from '../../src/node-do/service/call-memory.ts';
 import { createRouter } from '../../src/router/app.ts';

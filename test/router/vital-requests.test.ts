@@ -1,8 +1,8 @@
 // @module-tag long
 /** Which requests of real clients an overloaded node serves first. */
 import { expect, it, vi } from 'vitest';
-import { sleep } from '../../src/common/runtime/clock.ts';
 import { connect } from '../../client/index.ts';
+import { sleep } from '../../src/common/runtime/clock.ts';
 import { gate } from '../../src/group/admission/gate.ts';
 import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';

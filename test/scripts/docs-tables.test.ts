@@ -1,9 +1,9 @@
 /** The manual's generated tables match the source. */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { variablesHelp } from '../../cli/settings.ts';
 import { pagesWithTables, withFreshTables } from '../../scripts/docs-tables.ts';
 import { settings } from '../../src/common/settings/settings.ts';
-import { variablesHelp } from '../../cli/settings.ts';
 
 test.each(pagesWithTables())('$path is up to date; if not, run npm run gen', async ({ text }) => {
   expect(text).toBe(await withFreshTables(text));

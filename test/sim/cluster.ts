@@ -10,10 +10,7 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { SteadyClock } from '../../src/common/runtime/clock.ts';
-import type { Link } from '../../src/node-do/network/link.ts';
 import { registerMember } from '../../src/common/cluster/local-members.ts';
-import type { ConversionError } from '../../src/common/reports/conversion.ts';
 import {
   type MemberReply,
   MemberReplySchema,
@@ -21,14 +18,17 @@ import {
   MemberRequestSchema,
 } from '../../src/common/gen/member_pb.js';
 import { type Envelope, EnvelopeSchema } from '../../src/common/gen/peer_pb.js';
-import { protocolVersion } from '../../src/common/protocol/limits.ts';
 import type { LocationHint } from '../../src/common/placement/location-hints.ts';
+import { protocolVersion } from '../../src/common/protocol/limits.ts';
 import type { FoundingVerdict, MemberStatus, TenantId } from '../../src/common/protocol/member.ts';
+import type { ConversionError } from '../../src/common/reports/conversion.ts';
 import type { RegistryHealth } from '../../src/common/reports/registry-health.ts';
 import type { CountedUse, MemberReport } from '../../src/common/reports/usage.ts';
+import { SteadyClock } from '../../src/common/runtime/clock.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { Dispatcher } from '../../src/node-do/dispatch.ts';
 import type { Tuning } from '../../src/node-do/member/host.ts';
+import type { Link } from '../../src/node-do/network/link.ts';
 import { Invocation } from '../../src/node-do/peers/invocation.ts';
 import {
   type CodeVersion,

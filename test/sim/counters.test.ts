@@ -1,9 +1,9 @@
 /** The simulator's counter check accepts linearizable histories and rejects all others. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { IncrementedSchema } from '../../src/common/gen/increment_pb.js';
 import { assertLinearizable } from '../../cli/linearizability/check.ts';
 import { History } from '../../cli/linearizability/history.ts';
+import { IncrementedSchema } from '../../src/common/gen/increment_pb.js';
 import type { Client } from './simulator/clients.ts';
 import { Counters } from './simulator/counters.ts';
 import type { Simulation } from './simulator/simulation.ts';

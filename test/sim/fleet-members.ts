@@ -1,8 +1,8 @@
 /** A simulated deployment with one tenant, `acme`, for tests that change where its members are. */
 
 import { expect, vi } from 'vitest';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
 import type { MemberStatus } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { type ControlContext, commit, readRow } from '../../src/control/registry.ts';
 import type { Tenant } from '../../src/control/rows/record.ts';
 import { startDeadline } from '../../src/group/deadline.ts';

@@ -14,13 +14,18 @@ import {
   slotsPath,
   tenantsPath,
 } from '../../src/common/cluster/nodes.ts';
-import { configOf } from '../../src/common/settings/config.ts';
 import { RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
-import { memberPaths, parseMemberName, systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
-import type { RegistryHealth } from '../../src/common/reports/registry-health.ts';
 import { hintsOfSlot } from '../../src/common/placement/spread.ts';
-import { depthHeader } from '../../src/common/runtime/subrequests.ts';
+import {
+  memberPaths,
+  parseMemberName,
+  systemTenant,
+  type TenantId,
+} from '../../src/common/protocol/member.ts';
+import type { RegistryHealth } from '../../src/common/reports/registry-health.ts';
 import type { MemberReport } from '../../src/common/reports/usage.ts';
+import { depthHeader } from '../../src/common/runtime/subrequests.ts';
+import { configOf } from '../../src/common/settings/config.ts';
 import { memberPathOf } from '../../src/common/wire/short-messages.ts';
 import { MemberControl } from '../../src/control/member-control.ts';
 import { runDueJobs } from '../../src/control/runner.ts';

@@ -1,6 +1,7 @@
 /** A simulated deployment with the real client, whose storage, links and starts can become slow. */
-import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
+
 import { type ConnectOptions, connect } from '../../client/index.ts';
+import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import type { Cluster, ClusterOptions } from './cluster.ts';
 import { Fleet } from './fleet.ts';

@@ -1,13 +1,14 @@
 /**
  * Puts and gets strings through a dedicated bridge, and returns outcomes that a history can record.
  */
+
+import type { Version } from '../../cli/linearizability/history.ts';
 import {
   PutRequestSchema,
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
-import type { Version } from '../../cli/linearizability/history.ts';
 import { type Bridge, GrpcClient, startBridge } from './bridge.ts';
 import type { WriteOutcome } from './gateway.ts';
 

@@ -1,10 +1,10 @@
 /** Runs before each file of the workerd project. The files share a runtime, with its objects, caches and clock. */
 import { env, reset, runInDurableObject } from 'cloudflare:test';
 import { afterAll } from 'vitest';
+import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
+import { memberName } from '../../src/common/protocol/member.ts';
 import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
 import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
-import { memberName } from '../../src/common/protocol/member.ts';
-import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
 
 afterAll(async () => {
   await reset();

@@ -1,8 +1,8 @@
 /** Resets the router's state, as in a newly started isolate. */
 
+import type { TenantId } from '../../src/common/protocol/member.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
-import type { TenantId } from '../../src/common/protocol/member.ts';
 import {
   groupOf,
   type LeaderHint,

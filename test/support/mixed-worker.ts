@@ -1,7 +1,7 @@
 /** One Worker in which some members, and perhaps the router, run a release, and the rest runs today's code. */
 import { build, type Plugin } from 'esbuild';
-import { readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
 import type { WorkerCode } from '../../cli/serving/workerd-config.ts';
+import { readCompatibility, workerBuild } from '../../scripts/build-worker.ts';
 import { releasedScript } from './released-worker.ts';
 
 /** The oldest release that may run beside this version, and those since 0.5.0. */

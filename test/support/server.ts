@@ -8,15 +8,15 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { buildWorker } from '../../scripts/build-worker.ts';
 import { backupSettings } from '../../cli/backup-settings.ts';
-import { telemetryIn } from '../../cli/telemetry.ts';
 import type { NodeSettings, WorkerCode } from '../../cli/serving/workerd-config.ts';
 import {
   type Service,
   type ServiceSettings,
   startService,
 } from '../../cli/serving/workerd-process.ts';
+import { telemetryIn } from '../../cli/telemetry.ts';
+import { buildWorker } from '../../scripts/build-worker.ts';
 import { freePort } from './free-port.ts';
 import { checkTimers } from './stopped-timers.ts';
 

@@ -5,8 +5,8 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
-import { protobufType } from '../../src/common/wire/frames.ts';
 import { Targets } from '../../cli/bridge/upstream/targets.ts';
+import { protobufType } from '../../src/common/wire/frames.ts';
 
 export type StubHandler = (
   response: ServerResponse,

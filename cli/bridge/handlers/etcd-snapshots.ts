@@ -3,8 +3,11 @@
  * that file depend on all the others, so it is built in a temporary file before its first byte is sent.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import {
+  type SnapshotResponse,
+  SnapshotResponseSchema,
+} from '../../../src/common/gen/maintenance_pb.js';
 import { GrpcCode } from '../../../src/common/protocol/errors.ts';
-import { type SnapshotResponse, SnapshotResponseSchema } from '../../../src/common/gen/maintenance_pb.js';
 import { type EtcdFile, etcdFileOf, passwordWarningOf } from '../../etcd-file/from-quorate.ts';
 import { CallFailed } from '../common/status.ts';
 

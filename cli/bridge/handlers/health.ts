@@ -4,13 +4,13 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { handleServerStreamingCall, handleUnaryCall } from '@grpc/grpc-js';
-import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import { rpcs } from '../../../src/common/etcd/rpcs.ts';
 import {
   HealthCheckRequestSchema,
   HealthCheckResponse_ServingStatus,
   HealthCheckResponseSchema,
 } from '../../../src/common/gen/health_pb.js';
+import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import { fail } from '../grpc/streaming-calls.ts';
 import type { Streams } from '../grpc/streams.ts';
 import type { Upstream } from '../upstream/upstream.ts';

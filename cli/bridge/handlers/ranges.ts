@@ -3,15 +3,20 @@
  * size, the bridge reads it in pages and sends them as one message (docs/decisions/bridge.md).
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import {
   type RangeRequest,
   RangeRequestSchema,
   type RangeResponse,
   RangeResponseSchema,
 } from '../../../src/common/gen/rpc_pb.js';
+import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import { maxReplyBytes } from '../../../src/common/protocol/limits.ts';
-import { isPageable, type PageSizes, pagesOf, type RangePage } from '../../../src/common/wire/range-pages.ts';
+import {
+  isPageable,
+  type PageSizes,
+  pagesOf,
+  type RangePage,
+} from '../../../src/common/wire/range-pages.ts';
 import { type CallContext, withSignal } from '../common/call-context.ts';
 import { CallFailed, isEtcdError } from '../common/status.ts';
 import type { Unary } from '../upstream/types.ts';

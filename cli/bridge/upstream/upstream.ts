@@ -11,10 +11,14 @@ import {
   parseCertificateHeader,
   userHeaders,
 } from '../../../src/common/auth/client-certificate.ts';
-import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import { rpcAt } from '../../../src/common/etcd/rpcs.ts';
 import { Time } from '../../../src/common/gen/calls_pb.js';
-import { defaultRequestTimeoutMs, maxMessageBytes, maxRequestTimeoutMs } from '../../../src/common/protocol/limits.ts';
+import { GrpcCode } from '../../../src/common/protocol/errors.ts';
+import {
+  defaultRequestTimeoutMs,
+  maxMessageBytes,
+  maxRequestTimeoutMs,
+} from '../../../src/common/protocol/limits.ts';
 import { tenantPattern } from '../../../src/common/protocol/member.ts';
 import { protobufType } from '../../../src/common/wire/frames.ts';
 import { pacedWatch, sharedWatch } from '../../../src/common/wire/watch-protocols.ts';

@@ -3,10 +3,10 @@
  * what is valid.
  */
 
+import { QuorateError } from '../../../client/index.ts';
 import type { Admin } from '../../../src/common/responses/admin.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { planItemsMax, settingList } from '../../../src/common/settings/tenant-settings.ts';
-import { QuorateError } from '../../../client/index.ts';
 import type { Connection } from '../connection.ts';
 import { adminEndpoint, adminTimeoutMs, listTenants } from '../requests.ts';
 import { inCommandTerms } from '../run.ts';

@@ -1,11 +1,11 @@
 /** Makes the changes of a plan, and waits until they have taken effect. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { steadyMs } from '../../../src/common/runtime/clock.ts';
+import { QuorateError } from '../../../client/index.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import { mapSettings } from '../../../src/common/settings/tenant-settings.ts';
 import { inParallel } from '../../../src/common/util/in-parallel.ts';
-import { QuorateError } from '../../../client/index.ts';
 import { adminTimeoutMs, type Endpoint, requestJson, tenantPath } from '../requests.ts';
 import { exitCodeOf, explainError } from '../run.ts';
 import { patch, pollMs } from '../settled.ts';

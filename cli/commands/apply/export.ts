@@ -2,10 +2,14 @@
 
 import * as v from 'valibot';
 import { Document, visit } from 'yaml';
+import { QuorateError } from '../../../client/index.ts';
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
-import { isSet, mapSettings, size as validSize } from '../../../src/common/settings/tenant-settings.ts';
-import { QuorateError } from '../../../client/index.ts';
+import {
+  isSet,
+  mapSettings,
+  size as validSize,
+} from '../../../src/common/settings/tenant-settings.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { writeOutput } from '../output.ts';

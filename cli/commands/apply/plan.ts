@@ -2,7 +2,12 @@
 
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
-import { isSameValue, isSet, mapSettings, settingList } from '../../../src/common/settings/tenant-settings.ts';
+import {
+  isSameValue,
+  isSet,
+  mapSettings,
+  settingList,
+} from '../../../src/common/settings/tenant-settings.ts';
 import type { Desired, TenantFile } from './file.ts';
 
 /** One setting that differs. A label's field is `labels.NAME`, and null means that it is not set. */

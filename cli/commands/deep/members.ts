@@ -1,7 +1,7 @@
 /** Queries a tenant's leader, measures the rows written per put, and transfers leadership. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MemberStatus } from '../../../src/common/protocol/member.ts';
 import { type Client, QuorateError } from '../../../client/index.ts';
+import type { MemberStatus } from '../../../src/common/protocol/member.ts';
 import type { Connection } from '../connection.ts';
 import { requestJson } from '../requests.ts';
 

@@ -4,8 +4,12 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { type DrillAction, type Scratch, scratchLifetimeMs } from '../../../src/common/protocol/drill.ts';
 import { QuorateError } from '../../../client/index.ts';
+import {
+  type DrillAction,
+  type Scratch,
+  scratchLifetimeMs,
+} from '../../../src/common/protocol/drill.ts';
 import type { Connection } from '../connection.ts';
 import { type DeepOptions, measure, selectedTenant } from '../deep/check.ts';
 import { Load } from '../deep/load.ts';

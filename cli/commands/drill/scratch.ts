@@ -1,9 +1,9 @@
 /** A drill's scratch tenant, and the requests of /admin/drills for it. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { DrillAction, DrillResult, Scratch } from '../../../src/common/protocol/drill.ts';
+import { Client, QuorateError } from '../../../client/index.ts';
 import { hostRegion } from '../../../src/common/placement/location-hints.ts';
 import { votersIn } from '../../../src/common/placement/spread.ts';
-import { Client, QuorateError } from '../../../client/index.ts';
+import type { DrillAction, DrillResult, Scratch } from '../../../src/common/protocol/drill.ts';
 import type { Connection } from '../connection.ts';
 import { type Status, statusOrNull, votersOf } from '../deep/members.ts';
 import { adminEndpoint, type Endpoint, requestJson } from '../requests.ts';

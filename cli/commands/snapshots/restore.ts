@@ -1,12 +1,12 @@
 /** `quorate restore`: creates a tenant from a snapshot of Quorate or of etcd. */
 import { ReadableStream } from 'node:stream/web';
 import type { Command } from 'commander';
+import { QuorateError } from '../../../client/index.ts';
 import { bcryptCostMax, isVerifiableBcrypt } from '../../../src/common/auth/bcrypt.ts';
 import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
-import { QuorateError } from '../../../client/index.ts';
+import { defaultSettings } from '../../../src/node-do/settings.ts';
 import { EtcdSnapshot } from '../../etcd-file/read.ts';
 import { quorateFileOf } from '../../etcd-file/to-quorate.ts';
-import { defaultSettings } from '../../../src/node-do/settings.ts';
 import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { integer, warn } from '../flags.ts';

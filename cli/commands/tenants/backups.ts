@@ -1,10 +1,10 @@
 /** The commands of `quorate tenants` for backups and restores. */
 
 import type { Command } from 'commander';
-import { dateMs } from '../../../src/common/runtime/clock.ts';
-import type { Rule } from '../../../src/common/settings/settings.ts';
 import { futureWarning, isFromFuture } from '../../../src/backup/rule.ts';
 import { ownerOf } from '../../../src/backup/saved.ts';
+import { dateMs } from '../../../src/common/runtime/clock.ts';
+import type { Rule } from '../../../src/common/settings/settings.ts';
 import { backUp, keepRule } from '../backup.ts';
 import { warn } from '../flags.ts';
 import { print, table } from '../output.ts';

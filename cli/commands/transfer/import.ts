@@ -1,7 +1,6 @@
 /** `quorate import`: reads the file, and reports the plan, the progress and the result. */
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
-import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import { quoted } from '../../../src/common/transfer/entry.ts';
 import { type Action, Import } from '../../../src/common/transfer/import.ts';
 import {
@@ -10,6 +9,7 @@ import {
   type ReadOptions,
   readKeyFile,
 } from '../../../src/common/transfer/read-file.ts';
+import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import { textOf } from '../arguments.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';

@@ -1,6 +1,7 @@
 /** `quorate move-kv`: checks, copies, verifies and ends a move. move-report.ts prints the results. */
-import type { Overview } from '../../../src/common/responses/overview.ts';
+
 import { Client } from '../../../client/index.ts';
+import type { Overview } from '../../../src/common/responses/overview.ts';
 import { Move, type OldKey, type Pass } from '../../../src/common/transfer/move/copy.ts';
 import { readMove } from '../../../src/common/transfer/move/state.ts';
 import type { Connection } from '../connection.ts';

@@ -1,10 +1,11 @@
 /** Reads the Workers KV namespace that is being moved, through the deployment (router/admin/old-kv.ts). */
-import { jitteredBackoffMs, sleep } from '../../../src/common/runtime/clock.ts';
-import { readCapped } from '../../../src/common/keys/kv-move.ts';
-import type { Admin } from '../../../src/common/responses/admin.ts';
+
 import type { ApiRequest } from '../../../client/calls.ts';
 import { isCode, QuorateError } from '../../../client/errors.ts';
 import { queryOf } from '../../../client/query.ts';
+import { readCapped } from '../../../src/common/keys/kv-move.ts';
+import type { Admin } from '../../../src/common/responses/admin.ts';
+import { jitteredBackoffMs, sleep } from '../../../src/common/runtime/clock.ts';
 import type { OldKey, OldValue } from '../../../src/common/transfer/move/copy.ts';
 import { adminTimeoutMs, type Endpoint } from '../requests.ts';
 

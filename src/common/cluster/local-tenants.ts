@@ -4,8 +4,8 @@
  * starts.
  */
 
-import { perIsolate } from '../runtime/isolate.ts';
 import { parseMemberName, type TenantId } from '../protocol/member.ts';
+import { perIsolate } from '../runtime/isolate.ts';
 import { databaseRoom } from './database-room.ts';
 import type { ListEnv } from './node-list.ts';
 import { hasSlotNotesMark, objectNameOf, slotNotesDirectory } from './slot-notes.ts';

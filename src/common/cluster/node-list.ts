@@ -7,9 +7,10 @@
  * node. A node that joins later has one further slot in each tenant: 1000 plus its number. The
  * successor of a damaged member may take that slot too, or 2000 plus the number, and so on.
  */
-import { configOf, type ServerVariables } from '../settings/config.ts';
+
 import { foundingSlots } from '../protocol/limits.ts';
 import { isDefaultId, type MemberName, type TenantId, tenantPattern } from '../protocol/member.ts';
+import { configOf, type ServerVariables } from '../settings/config.ts';
 
 export interface ListedNode {
   /** Numbers start at 1, and are never reused. */

@@ -3,10 +3,10 @@
  * several nodes (node-list.ts). Each call arrives at the other node's PeerDoor entry point.
  */
 
-import { dateMs } from '../runtime/clock.ts';
-import { configOf } from '../settings/config.ts';
-import { perIsolate } from '../runtime/isolate.ts';
 import type { MemberName, TenantId } from '../protocol/member.ts';
+import { dateMs } from '../runtime/clock.ts';
+import { perIsolate } from '../runtime/isolate.ts';
+import { configOf } from '../settings/config.ts';
 import { abortAfter } from '../util/abort-after.ts';
 import { isDiskFull } from './disk.ts';
 import { listLocalSlots, listLocalTenants } from './local-tenants.ts';

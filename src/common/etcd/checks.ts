@@ -4,7 +4,7 @@
  * state machine runs them again, because it does not trust its callers. Each returns null if the
  * request is valid.
  */
-import type { EtcdErrorName } from '../protocol/errors.ts';
+
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -13,6 +13,7 @@ import type {
   TxnRequest,
 } from '../gen/rpc_pb.js';
 import { RangeRequest_SortTarget } from '../gen/rpc_pb.js';
+import type { EtcdErrorName } from '../protocol/errors.ts';
 import { maxTxnDepth, maxTxnOps, maxTxnOpsInAll } from '../protocol/limits.ts';
 import { binaryString, IntervalSet } from '../util/intervals.ts';
 

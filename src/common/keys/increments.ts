@@ -4,7 +4,6 @@
  */
 import { create } from '@bufbuild/protobuf';
 import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
-import type { EtcdErrorName } from '../protocol/errors.ts';
 import { checkTxn } from '../etcd/checks.ts';
 import type { Increments } from '../gen/increment_pb.js';
 import {
@@ -13,6 +12,7 @@ import {
   type TxnRequest,
   TxnRequestSchema,
 } from '../gen/rpc_pb.js';
+import type { EtcdErrorName } from '../protocol/errors.ts';
 
 /** Counters stay in the range that every JSON parser represents exactly. */
 export const counterMax = BigInt(Number.MAX_SAFE_INTEGER);

@@ -4,8 +4,8 @@
  * created elsewhere.
  */
 
-import type { LocationHint } from './location-hints.ts';
 import type { TenantId } from '../protocol/member.ts';
+import type { LocationHint } from './location-hints.ts';
 
 /** The regions in each jurisdiction, in order of preference. */
 export const jurisdictions = {

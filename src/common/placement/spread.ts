@@ -2,8 +2,11 @@
  * Chooses the regions of new members on Cloudflare. An object without a location hint is created next to
  * its first caller, so every call that may create one takes its hint from here.
  */
-import { jurisdictionOf, jurisdictions } from './jurisdiction.ts';
+
 import { foundingSlots } from '../protocol/limits.ts';
+import type { TenantId } from '../protocol/member.ts';
+import { RecentMap } from '../util/recent-map.ts';
+import { jurisdictionOf, jurisdictions } from './jurisdiction.ts';
 import {
   hintOf,
   hostRegion,
@@ -11,8 +14,6 @@ import {
   type LocationHint,
   regionsAround,
 } from './location-hints.ts';
-import type { TenantId } from '../protocol/member.ts';
-import { RecentMap } from '../util/recent-map.ts';
 
 /** With fewer regions, one of them has at least half of the voters. */
 export const regionsMin = 3;

@@ -1,4 +1,5 @@
-# Writes src/api/gen (not in git): scripts/run.mjs runs it when a .proto file has changed.
+# Writes src/common/gen (not in git): scripts/run.mjs runs it when a .proto file has changed.
+# The paths are relative to the project's root.
 version: v2
 clean: true
 inputs:

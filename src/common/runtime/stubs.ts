@@ -3,7 +3,6 @@
  * node (nodes.ts).
  */
 
-import { dateMs, steadyMs } from './clock.ts';
 import { databaseRoom } from '../cluster/database-room.ts';
 import { isDiskExhausted } from '../cluster/disk.ts';
 import { nodeOf, suffixOf } from '../cluster/node-list.ts';
@@ -18,14 +17,15 @@ import {
   recordResponse,
 } from '../cluster/nodes.ts';
 import { NoFiles, recordSpareFiles } from '../cluster/spare-files.ts';
-import { configOf } from '../settings/config.ts';
-import { perIsolate } from './isolate.ts';
 import { namespaceFor } from '../placement/jurisdiction.ts';
-import { foundingSlots } from '../protocol/limits.ts';
 import { type LocationHint, locationOptions } from '../placement/location-hints.ts';
+import { foundingSlots } from '../protocol/limits.ts';
 import { isDefaultId, memberName, systemTenant, type TenantId } from '../protocol/member.ts';
-import type { ReusedStubs } from './reused-stubs.ts';
+import { configOf } from '../settings/config.ts';
 import { RecentMap } from '../util/recent-map.ts';
+import { dateMs, steadyMs } from './clock.ts';
+import { perIsolate } from './isolate.ts';
+import type { ReusedStubs } from './reused-stubs.ts';
 
 export type MemberStub = Pick<DurableObjectStub, 'fetch'>;
 

@@ -2,8 +2,9 @@
  * The only module that reads the variables of a Worker's `env`. Each entry point of the Worker calls
  * `ownEnv`, and passes on only its result, because the `env` may be that of an application.
  */
-import { ignoredNames } from './ignored-names.ts';
+
 import { perIsolate } from '../runtime/isolate.ts';
+import { ignoredNames } from './ignored-names.ts';
 import { type Setting, settings } from './settings.ts';
 import { trimmed } from './trim-settings.ts';
 import { spelling } from './variable-names.ts';

@@ -5,9 +5,10 @@
  *
  * The package ships this file's declarations, so they must not refer to another file.
  */
-import { maxQuotaBytes, maxRequestBytes, usageDaysMax } from '../protocol/limits.ts';
-import { isLocationHint } from '../placement/location-hints.ts';
+
 import { budgetBytesMin } from '../memory/budget.ts';
+import { isLocationHint } from '../placement/location-hints.ts';
+import { maxQuotaBytes, maxRequestBytes, usageDaysMax } from '../protocol/limits.ts';
 import { durationMs } from '../util/parse-time.ts';
 
 type TextOf = (name: string) => string;

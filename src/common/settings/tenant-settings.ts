@@ -4,11 +4,11 @@
  */
 
 import * as v from 'valibot';
-import { isScratchName } from '../protocol/drill.ts';
 import type { TenantSettings } from '../gen/tenant_pb.js';
 import { type Jurisdiction, jurisdictions } from '../placement/jurisdiction.ts';
-import { localReadsMembersMax, maxQuotaBytes } from '../protocol/limits.ts';
 import { locationHints } from '../placement/location-hints.ts';
+import { isScratchName } from '../protocol/drill.ts';
+import { localReadsMembersMax, maxQuotaBytes } from '../protocol/limits.ts';
 import { defaultTenant } from '../protocol/member.ts';
 import { durationMs } from '../util/parse-time.ts';
 

@@ -5,10 +5,10 @@
  * queue is bounded. Spans that do not fit, or that the collector rejects, are dropped and counted.
  */
 
-import { dateMs, sleep } from '../runtime/clock.ts';
 import { type ListEnv, nodeList } from '../cluster/node-list.ts';
-import { configOf } from '../settings/config.ts';
+import { dateMs, sleep } from '../runtime/clock.ts';
 import { perIsolate } from '../runtime/isolate.ts';
+import { configOf } from '../settings/config.ts';
 import type { Variables } from '../settings/settings.ts';
 import { abortAfter } from '../util/abort-after.ts';
 

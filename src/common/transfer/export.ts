@@ -1,9 +1,10 @@
 /** Reads a prefix at one revision, and formats it as a file. Only one page is in memory at a time. */
-import { dateMs } from '../runtime/clock.ts';
-import { deadlineOf, isFixedLeaseIdOf } from '../keys/fixed-leases.ts';
+
 import { isMetadataKey, metadataOf } from '../../../client/adapters/metadata.ts';
 import type { Client, Item } from '../../../client/index.ts';
 import { keyOf } from '../../../client/item.ts';
+import { deadlineOf, isFixedLeaseIdOf } from '../keys/fixed-leases.ts';
+import { dateMs } from '../runtime/clock.ts';
 import {
   type Data,
   EntryError,

@@ -2,12 +2,13 @@
  * Imports a file in two passes: `check` compares it with the tenant, and `write` stores what differs.
  * Keys that already match are left alone, so an interrupted import can be repeated.
  */
-import { dateMs, steadyMs } from '../runtime/clock.ts';
-import { maxBatchBytes, maxTxnOps } from '../protocol/limits.ts';
+
 import { metadataKeyOf } from '../../../client/adapters/metadata.ts';
 import { serviceTime } from '../../../client/adapters/service-clock.ts';
 import { isCode } from '../../../client/errors.ts';
 import { type Client, QuorateError } from '../../../client/index.ts';
+import { maxBatchBytes, maxTxnOps } from '../protocol/limits.ts';
+import { dateMs, steadyMs } from '../runtime/clock.ts';
 import { type Entry, quoted, textOf } from './entry.ts';
 import type { KeyFile } from './read-file.ts';
 import {

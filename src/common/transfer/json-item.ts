@@ -1,7 +1,8 @@
 /** One key in Quorate's JSON, Workers KV's bulk JSON or Consul's export. Each may use the others' fields. */
+
+import { base64, sizeOf, withAllDigits } from '../../../client/item.ts';
 import { dateMs } from '../runtime/clock.ts';
 import { parsePointInTime } from '../util/parse-time.ts';
-import { base64, sizeOf, withAllDigits } from '../../../client/item.ts';
 import {
   type Data,
   type Entry,

@@ -1,9 +1,10 @@
 /** Detects a file's format, and validates all of it before anything is imported. */
-import { dateMs } from '../runtime/clock.ts';
-import { maxRequestBytes } from '../protocol/limits.ts';
-import { bytesEqual, joinBytes } from '../util/bytes.ts';
+
 import { isMetadataKey, metadataBytesMax } from '../../../client/adapters/metadata.ts';
 import { base64, sizeOf } from '../../../client/item.ts';
+import { maxRequestBytes } from '../protocol/limits.ts';
+import { dateMs } from '../runtime/clock.ts';
+import { bytesEqual, joinBytes } from '../util/bytes.ts';
 import { type Contents, type Entry, EntryError, quoted, type Source, textOf } from './entry.ts';
 import { readEnv } from './env.ts';
 import { type Format, syntaxOfName } from './formats.ts';

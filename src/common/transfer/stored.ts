@@ -1,9 +1,10 @@
 /** Converts between entries and the keys of a tenant, and compares them. */
-import { dateMs } from '../runtime/clock.ts';
-import { bytesEqual } from '../util/bytes.ts';
+
 import { metadataKeyOf, metadataOf, writesOf } from '../../../client/adapters/metadata.ts';
 import type { Client, Item, Operation } from '../../../client/index.ts';
 import { sizeOf } from '../../../client/item.ts';
+import { dateMs } from '../runtime/clock.ts';
+import { bytesEqual } from '../util/bytes.ts';
 import { type Data, type Entry, textOf } from './entry.ts';
 
 export interface Stored extends Entry {

@@ -5,7 +5,6 @@
  */
 import { clone, fromBinary } from '@bufbuild/protobuf';
 import { BinaryReader } from '@bufbuild/protobuf/wire';
-import type { EtcdErrorName } from '../protocol/errors.ts';
 import {
   RangeRequest_SortOrder as Order,
   type RangeRequest,
@@ -14,6 +13,7 @@ import {
   RangeResponseSchema,
   RangeRequest_SortTarget as Target,
 } from '../gen/rpc_pb.js';
+import type { EtcdErrorName } from '../protocol/errors.ts';
 import { maxRequestBytes } from '../protocol/limits.ts';
 import { joinBytes } from '../util/bytes.ts';
 

@@ -6,13 +6,13 @@
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
 import { isBuiltIn } from '../../common/auth/expiring-tokens.ts';
-import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import { attentionReasons } from '../../common/responses/tenant.ts';
-import { dayMs } from '../../common/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import type { ControlEnv } from '../env.ts';
 import type { JobOutcome, Reconciler } from '../jobs/job.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';

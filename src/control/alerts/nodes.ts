@@ -1,11 +1,12 @@
 /** Sends the alerts about lost nodes, which `quorate serve` detects (cli/serve/outage-alerts.ts). They need no quorum. */
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+
 import { nodeList } from '../../common/cluster/node-list.ts';
 import { skipUnreachableNodes } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import type { NodeOutage } from '../../common/reports/registry-health.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

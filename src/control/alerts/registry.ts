@@ -3,11 +3,11 @@
  * These are sent first, and recorded afterwards if that is possible.
  */
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import type { RegistryHealth } from '../../common/reports/registry-health.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { isRegistryUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';

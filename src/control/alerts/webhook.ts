@@ -2,10 +2,10 @@
 
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { limited } from '../../common/runtime/subrequests.ts';
-import { abortAfter } from '../../common/util/abort-after.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
 import type { ControlEnv } from '../env.ts';
 
 const timeoutMs = 15_000;

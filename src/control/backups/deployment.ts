@@ -4,11 +4,11 @@
  * restored, so a deployment that starts empty cannot be mistaken for the one that it replaces.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../common/runtime/clock.ts';
 import { type Files, StorageError } from '../../backup/files.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { KeyError } from '../../backup/keys.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { randomId } from '../../group/snapshot/write.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
 import {

@@ -11,13 +11,13 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
-import { dateMs } from '../../common/runtime/clock.ts';
-import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
 import type { Files } from '../../backup/files.ts';
 import { BadSnapshot, framesOf } from '../../backup/format.ts';
 import { orderOf } from '../../backup/order.ts';
 import { contentOf } from '../../backup/parts.ts';
 import { type Backup, backupsIn } from '../../backup/saved.ts';
+import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import type { BackupEntry, BackupSelector } from '../rows/backup-entry.ts';
 import type { UsageHistory } from '../rows/used.ts';
 import { listWithin } from './storage.ts';

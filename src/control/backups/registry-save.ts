@@ -4,17 +4,17 @@
  * a known record. It does it again at its end, to record the new backups and the usage.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { type Jurisdiction, jurisdictionNames } from '../../common/placement/jurisdiction.ts';
-import { systemTenant } from '../../common/protocol/member.ts';
-import type { Rule } from '../../common/settings/settings.ts';
 import type { EncryptedFiles } from '../../backup/encryption.ts';
 import { type File, type Files, reasonOf } from '../../backup/files.ts';
 import { noKey } from '../../backup/keys.ts';
 import { noSavedParts, partBytes, type SavedParts, savePart } from '../../backup/parts.ts';
 import { prune } from '../../backup/prune.ts';
 import { assertListed, backupsIn, isRestorable, nameOf } from '../../backup/saved.ts';
+import { type Jurisdiction, jurisdictionNames } from '../../common/placement/jurisdiction.ts';
+import { systemTenant } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import type { Rule } from '../../common/settings/settings.ts';
 import { isExpired, withTimeout } from '../../group/deadline.ts';
 import { hasTime, withDeadlinePerCall, withOwnDeadline } from '../jobs/budget.ts';
 import { parseRow } from '../parse-row.ts';

@@ -5,14 +5,6 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import {
-  SnapshotChunkSchema,
-  type SnapshotVersion,
-  SnapshotVersionSchema,
-} from '../../common/gen/snapshot_pb.js';
-import { type TenantId, withHistory } from '../../common/protocol/member.ts';
-import { inTurn } from '../../common/runtime/subrequests.ts';
 import type { Files } from '../../backup/files.ts';
 import {
   discardParts,
@@ -22,6 +14,14 @@ import {
   savePart,
 } from '../../backup/parts.ts';
 import { type BackupId, folderOf, nameOf } from '../../backup/saved.ts';
+import {
+  SnapshotChunkSchema,
+  type SnapshotVersion,
+  SnapshotVersionSchema,
+} from '../../common/gen/snapshot_pb.js';
+import { type TenantId, withHistory } from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { inTurn } from '../../common/runtime/subrequests.ts';
 import { operator } from '../../group/credentials.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { causeOf } from '../../group/result.ts';

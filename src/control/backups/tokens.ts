@@ -4,13 +4,13 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { configOf } from '../../common/settings/config.ts';
-import { SnapshotChunkSchema } from '../../common/gen/snapshot_pb.js';
-import { ApiTokensSchema, type CreateToken } from '../../common/gen/tenant_pb.js';
-import { perIsolate } from '../../common/runtime/isolate.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { BackupSecret } from '../../backup/secret.ts';
+import { SnapshotChunkSchema } from '../../common/gen/snapshot_pb.js';
+import { ApiTokensSchema, type CreateToken } from '../../common/gen/tenant_pb.js';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { operator } from '../../group/credentials.ts';
 import { prepareTenantQuery } from '../../group/prepare.ts';
 import { causeOf } from '../../group/result.ts';

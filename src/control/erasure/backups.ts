@@ -1,9 +1,10 @@
 /** Deletes a customer's backups, and lists those of its name whose owner is unknown. Deletion markers stay. */
+
+import { type Files, reasonOf, StorageError } from '../../backup/files.ts';
+import { type Backup, folderOf, listForName, ownerOf, parseListing } from '../../backup/saved.ts';
 import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
 import type { Admin } from '../../common/responses/admin.ts';
-import { type Files, reasonOf, StorageError } from '../../backup/files.ts';
-import { type Backup, folderOf, listForName, ownerOf, parseListing } from '../../backup/saved.ts';
 import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { readSavedGroups, recordedGroups } from '../backups/groups.ts';
 import { destinationsToRead, listWithin } from '../backups/storage.ts';

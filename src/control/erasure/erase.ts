@@ -3,11 +3,11 @@
  * The request first writes `erasures/{origin}` and a job, which repeats the work until it finds nothing to do.
  */
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { StorageError } from '../../backup/files.ts';
 import { defaultTenant, isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import type { Admin } from '../../common/responses/admin.ts';
 import { tenantId } from '../../common/responses/tenant.ts';
-import { StorageError } from '../../backup/files.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey, failureKey, jobIds, type Reconciler } from '../jobs/job.ts';

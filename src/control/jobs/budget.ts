@@ -1,6 +1,7 @@
 /** The time that a job's step may use. The runner sets each step's deadline (runner.ts). */
-import { steadyMs } from '../../common/runtime/clock.ts';
+
 import { defaultRequestTimeoutMs } from '../../common/protocol/limits.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import type { ControlContext } from '../registry.ts';
 

@@ -5,9 +5,10 @@
  * shown that calls to objects do not count, it is wide, and limits only the calls to buckets and the webhook.
  * Either way, no single target can take the last connection.
  */
-import { steadyMs } from '../../common/runtime/clock.ts';
+
 import { NotSent } from '../../common/cluster/nodes.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   backgroundDepthMax,
   type Subrequest,

@@ -1,11 +1,11 @@
 /** Compares a group's members with the target of its move, and decides which slots join and leave. */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import { nodeList, nodeOf } from '../../common/cluster/node-list.ts';
 import { hasFullDisk, pingAllNodes } from '../../common/cluster/nodes.ts';
 import { isReplicaSlot } from '../../common/placement/location-hints.ts';
 import type { MemberStatus, TenantId } from '../../common/protocol/member.ts';
 import type { Move } from '../../common/responses/tenant.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { isInitialized } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { chooseReachable, type GroupView } from '../membership.ts';

@@ -3,9 +3,9 @@
  * group.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import type { Move } from '../../common/responses/tenant.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

@@ -7,11 +7,11 @@
  */
 
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { isReplicaSlot } from '../../common/placement/location-hints.ts';
 import { isDefaultId, type TenantId, withMetrics } from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

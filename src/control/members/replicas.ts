@@ -2,7 +2,11 @@
  * Plans the part of a move that adds and removes read replicas. It runs once the voters are in place, and
  * leaves them alone, so an unreachable region never delays a change of voters.
  */
-import { isReplicaSlot, regionOfSlot, replicaSlots } from '../../common/placement/location-hints.ts';
+import {
+  isReplicaSlot,
+  regionOfSlot,
+  replicaSlots,
+} from '../../common/placement/location-hints.ts';
 import type { MemberStatus, TenantId } from '../../common/protocol/member.ts';
 import { type GroupStatus, memberStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

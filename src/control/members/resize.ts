@@ -1,7 +1,8 @@
 /** Keeps the voters spread when a group on Cloudflare that has no `regions` of its own changes its size. */
+
+import { spreadVoters, votersIn, withRoomForMore } from '../../common/placement/spread.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
-import { spreadVoters, votersIn, withRoomForMore } from '../../common/placement/spread.ts';
 import { memberStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import type { RegionOf } from '../placement.ts';

@@ -1,7 +1,8 @@
 /** A group that was restored from a snapshot has one member. These functions add the others. */
-import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

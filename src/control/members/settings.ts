@@ -4,7 +4,6 @@
  */
 
 import { create, equals, fromBinary } from '@bufbuild/protobuf';
-import { sleep } from '../../common/runtime/clock.ts';
 import { SetLocalReadsSchema } from '../../common/gen/member_pb.js';
 import {
   TenantSettings_State as State,
@@ -14,6 +13,7 @@ import {
 } from '../../common/gen/tenant_pb.js';
 import { localReadsMembersMax } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { sleep } from '../../common/runtime/clock.ts';
 import { settingList } from '../../common/settings/tenant-settings.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';

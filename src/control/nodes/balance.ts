@@ -1,10 +1,15 @@
 /** Gives one group the members that it should have on the present nodes. */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { isInherited, nodeList, votersMax } from '../../common/cluster/node-list.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
-import { defaultTenant, isDefaultId, systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import {
+  defaultTenant,
+  isDefaultId,
+  systemTenant,
+  type TenantId,
+} from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, memberStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

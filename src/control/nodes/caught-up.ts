@@ -1,6 +1,5 @@
 /** Determines whether this node has received the data and the members that it missed while it was down. */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
 import { joinedNodes, nodeList, nodeOf } from '../../common/cluster/node-list.ts';
 import {
@@ -9,9 +8,10 @@ import {
   skipUnreachableNodes,
   tenantsOnNode,
 } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { inParallel } from '../../common/util/in-parallel.ts';
 import { isExpired, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { lagsOf } from '../../group/lag.ts';

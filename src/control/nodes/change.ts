@@ -5,7 +5,6 @@
  * independently.
  */
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import {
   adoptList,
   haveNodesChanged,
@@ -16,6 +15,7 @@ import {
   stayingNodes,
 } from '../../common/cluster/node-list.ts';
 import { pingAllNodes, publishList } from '../../common/cluster/nodes.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { refused } from '../../group/result.ts';

@@ -3,11 +3,11 @@
  * list their tenants, but Cloudflare does not.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
 import {

@@ -4,7 +4,6 @@
  * destroy a tenant permanently.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   haveNodesChanged,
   isRemoved,
@@ -15,9 +14,10 @@ import {
   nodeOf,
 } from '../../common/cluster/node-list.ts';
 import { hasFullDisk, pingAllNodes, skipUnreachableNodes } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { hasNodeUrl } from '../../common/etcd/peer-urls.ts';
 import { isDefaultId, systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { inParallel } from '../../common/util/in-parallel.ts';
 import { type Deadline, isExpired, startDeadline } from '../../group/deadline.ts';
 import { withoutLagging } from '../../group/lag.ts';

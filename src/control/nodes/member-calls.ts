@@ -8,7 +8,6 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { sleep, steadyMs } from '../../common/runtime/clock.ts';
 import {
   firstSlotOfJoined,
   isRemoved,
@@ -18,7 +17,6 @@ import {
   nodeOf,
 } from '../../common/cluster/node-list.ts';
 import { skipUnreachableNodes, tenantsOnNode } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../common/etcd/peer-urls.ts';
 import {
   type Member,
@@ -28,6 +26,8 @@ import {
 } from '../../common/gen/cluster_pb.js';
 import type { Cluster } from '../../common/gen/member_pb.js';
 import { isDefaultId } from '../../common/protocol/member.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { type GroupRequest, type GroupResult, type Refused, refused } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';

@@ -4,11 +4,16 @@
  */
 
 import * as v from 'valibot';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { reasonOf } from '../../backup/files.ts';
 import { nodeList } from '../../common/cluster/node-list.ts';
 import { pingAllNodes, skipUnreachableNodes } from '../../common/cluster/nodes.ts';
-import { defaultTenant, isDefaultId, systemTenant, type TenantId } from '../../common/protocol/member.ts';
-import { reasonOf } from '../../backup/files.ts';
+import {
+  defaultTenant,
+  isDefaultId,
+  systemTenant,
+  type TenantId,
+} from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import {
   type GroupStatus,

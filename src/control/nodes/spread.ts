@@ -7,11 +7,11 @@
  * nodes change.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
 import { pingAllNodes, tenantsOnNode } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { defaultTenant, tenantPattern } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { jobTimeMs } from '../agreed-time.ts';

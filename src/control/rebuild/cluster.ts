@@ -5,7 +5,8 @@
  *    reject those nodes, and create no groups.
  * 2. `finishRebuild` recovers the registry and then each tenant, and removes the mark. It may be repeated.
  */
-import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+
+import { reasonOf } from '../../backup/files.ts';
 import { listLocalSlots } from '../../common/cluster/local-tenants.ts';
 import {
   adoptList,
@@ -21,12 +22,12 @@ import {
   rebuildPaths,
   skipUnreachableNodes,
 } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { abortAfter } from '../../common/util/abort-after.ts';
 import { inParallel } from '../../common/util/in-parallel.ts';
-import { reasonOf } from '../../backup/files.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
 import { changeNodes, withoutNode } from '../nodes/change.ts';

@@ -1,10 +1,11 @@
 /** Chooses the backup that a tenant is restored from, and explains any fallback. Nothing here writes. */
-import { dateMs } from '../../common/runtime/clock.ts';
-import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
+
 import type { Files } from '../../backup/files.ts';
 import { type BackupOrder, orderOf, orderWarning } from '../../backup/order.ts';
 import { futureWarning, isFromFuture } from '../../backup/rule.ts';
 import { type Backup, backupsIn, brokenChain, chainOf, folderOf } from '../../backup/saved.ts';
+import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { isSelected } from '../backups/registry-file.ts';
 import { destinationsToRead, listWithin } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';

@@ -4,8 +4,8 @@
  * the claim up, for example because a client has written to one first.
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { groupStatus, witnessesOf } from '../../group/status.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { moveGroup } from '../members/group-move.ts';

@@ -1,6 +1,7 @@
 /** Decides whether slot 1 may create a group under an ID (consensus-rules.md 22). */
-import { steadyMs } from '../../common/runtime/clock.ts';
+
 import { type FoundingVerdict, systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import type { Subrequests } from '../../common/runtime/subrequests.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { configuredDestination } from '../backups/storage.ts';

@@ -5,11 +5,11 @@
  */
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
+import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
-import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
-import { dayMs } from '../../common/util/parse-time.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
 import { type RegistryBatch, readHeader } from '../backups/registry-file.ts';
 import { decodeTokens } from '../backups/tokens.ts';

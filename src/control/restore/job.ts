@@ -9,8 +9,8 @@
  * Scheduled backups pause until it is done, so a second disaster finds the same backups as the first.
  */
 
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { reasonOf, StorageError } from '../../backup/files.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { isExpired, remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { startRoundNow } from '../backups/round.ts';
 import { callMs, hasTime, withMoreTime, withOwnDeadline } from '../jobs/budget.ts';

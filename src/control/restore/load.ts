@@ -1,12 +1,13 @@
 /** Sends a stored backup to a tenant's first member, and reads the API tokens in it. */
-import { dateMs } from '../../common/runtime/clock.ts';
-import type { CreateToken, TenantSettings } from '../../common/gen/tenant_pb.js';
-import type { TenantId } from '../../common/protocol/member.ts';
-import { revisionFloor, revisionsPerMs } from '../../common/keys/revision-floor.ts';
+
 import { framesOfChain } from '../../backup/chain.ts';
 import { BadSnapshot } from '../../backup/format.ts';
 import { inBatches } from '../../backup/parts.ts';
 import type { Backup } from '../../backup/saved.ts';
+import type { CreateToken, TenantSettings } from '../../common/gen/tenant_pb.js';
+import { revisionFloor, revisionsPerMs } from '../../common/keys/revision-floor.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { type SendResult, sendSnapshot } from '../../group/snapshot/write.ts';
 import { decryptTokens, encryptedTokensIn, secretOf } from '../backups/tokens.ts';
 import type { ControlEnv } from '../env.ts';

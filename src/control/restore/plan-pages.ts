@@ -5,10 +5,10 @@
  */
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
 import * as v from 'valibot';
-import { fastPlanCursor } from '../../common/protocol/limits.ts';
-import { wholeNumber } from '../../common/settings/tenant-settings.ts';
 import { StorageError } from '../../backup/files.ts';
 import { partOf } from '../../backup/saved.ts';
+import { fastPlanCursor } from '../../common/protocol/limits.ts';
+import { wholeNumber } from '../../common/settings/tenant-settings.ts';
 import { hasTime } from '../jobs/budget.ts';
 import { parseRow } from '../parse-row.ts';
 import type { ControlContext } from '../registry.ts';

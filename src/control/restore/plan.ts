@@ -1,8 +1,8 @@
 /** The dry run of a restore of the whole deployment. It writes nothing and creates no group. */
 
+import { reasonOf } from '../../backup/files.ts';
 import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
 import type { Subrequests } from '../../common/runtime/subrequests.ts';
-import { reasonOf } from '../../backup/files.ts';
 import { destinationsToRead } from '../backups/storage.ts';
 import { type ControlContext, readRow } from '../registry.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';

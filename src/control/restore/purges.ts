@@ -2,11 +2,12 @@
  * The purges that the destination has recorded since the registry's backup (backup/markers.ts). A marker does
  * not show whether the purge erased a customer, or only data that a successor with the same origin had replaced.
  */
-import { type Jurisdiction, jurisdictionOf } from '../../common/placement/jurisdiction.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
+
 import { type Files, reasonOf } from '../../backup/files.ts';
 import { type Marker, Markers, markerFolder } from '../../backup/markers.ts';
 import { type Backup, folderOf } from '../../backup/saved.ts';
+import { type Jurisdiction, jurisdictionOf } from '../../common/placement/jurisdiction.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { isUnreadable } from '../backups/deployment.ts';
 import { listRegistryBackups, readBatches } from '../backups/registry-file.ts';

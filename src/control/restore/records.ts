@@ -1,9 +1,9 @@
 /** The records that a restore writes. They keep nothing about the lost deployment's members. */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
 import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
 import type { ControlEnv } from '../env.ts';

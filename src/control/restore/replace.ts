@@ -3,8 +3,9 @@
  * the tenant. The backup is loaded into a successor, which then takes over the name
  * (tenants/replace.ts).
  */
-import { dateMs } from '../../common/runtime/clock.ts';
+
 import { isDefaultId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { followSuccessors } from '../../group/successor.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';

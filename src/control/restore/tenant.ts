@@ -5,12 +5,13 @@
  *
  * A tenant that cannot be loaded is `held`. Every step may be repeated.
  */
-import { dateMs } from '../../common/runtime/clock.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
-import { defaultTenant } from '../../common/protocol/member.ts';
-import type { TenantUsage } from '../../common/reports/usage.ts';
+
 import { reasonOf, StorageError } from '../../backup/files.ts';
 import type { Backup } from '../../backup/saved.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupOf } from '../../group/group.ts';
 import { abandonTransfer, randomId } from '../../group/snapshot/write.ts';

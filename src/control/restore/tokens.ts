@@ -1,6 +1,7 @@
 /** Adds a tenant's API tokens after it was restored without them, because BACKUP_SECRET was not set. */
-import { spelled } from '../../common/settings/variable-names.ts';
+
 import { BadSnapshot } from '../../backup/format.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { submit } from '../membership.ts';

@@ -4,14 +4,14 @@
  * newer one is damaged, missing, or was never finished.
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { isScratchId } from '../../common/protocol/drill.ts';
-import { jurisdictionNames } from '../../common/placement/jurisdiction.ts';
-import { defaultTenant } from '../../common/protocol/member.ts';
-import { dayMs } from '../../common/util/parse-time.ts';
 import type { File, Files } from '../../backup/files.ts';
 import { type Backup, backupsIn, ownerOf } from '../../backup/saved.ts';
+import { jurisdictionNames } from '../../common/placement/jurisdiction.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
+import { defaultTenant } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { dayMs } from '../../common/util/parse-time.ts';
 import type { RegistryBatch } from '../backups/registry-file.ts';
 import { configuredDestination, listWithin } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';

@@ -4,9 +4,9 @@
  */
 
 import * as v from 'valibot';
+import type { attentionReasons } from '../../common/responses/tenant.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
-import type { attentionReasons } from '../../common/responses/tenant.ts';
 import type { ControlEnv } from '../env.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';
 import { openEnum } from '../parse-row.ts';

@@ -7,11 +7,10 @@ import {
   nodeList,
   nodeOf,
 } from '../../common/cluster/node-list.ts';
+import { assignedRegion } from '../../common/placement/location-hints.ts';
 import { isScratchId } from '../../common/protocol/drill.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
-import { assignedRegion } from '../../common/placement/location-hints.ts';
 import { isDefaultId } from '../../common/protocol/member.ts';
-import { attentionReasons, type RegionRisk } from '../../common/responses/tenant.ts';
 import {
   nearlyFull,
   type TenantUsage,
@@ -19,6 +18,7 @@ import {
   votersOf,
   wasLimited,
 } from '../../common/reports/usage.ts';
+import { attentionReasons, type RegionRisk } from '../../common/responses/tenant.ts';
 import { regionRisk } from '../../group/region-risk.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
 import { isPlaceholder } from './tenant-restore.ts';

@@ -5,12 +5,13 @@
  * record that is not in `tenants/`. Earlier releases list only that prefix, so they never prune these tenants. They
  * do back up those in `implicit/`, and `default` separately, so its report is in `usage/`.
  */
-import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
+
 import { isScratchName } from '../../common/protocol/drill.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
-import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { type TenantUsage, votersOf } from '../../common/reports/usage.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import {
   type ControlContext,

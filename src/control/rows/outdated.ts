@@ -2,7 +2,12 @@
 
 import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
 import { skippedRevisions } from '../../common/protocol/limits.ts';
-import { type MemberStatus, systemTenant, type TenantId, withHistory } from '../../common/protocol/member.ts';
+import {
+  type MemberStatus,
+  systemTenant,
+  type TenantId,
+  withHistory,
+} from '../../common/protocol/member.ts';
 import {
   currentMembers,
   type GroupStatus,

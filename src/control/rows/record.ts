@@ -8,9 +8,9 @@
  */
 
 import * as v from 'valibot';
-import { withConfig } from '../../common/settings/config.ts';
 import { hintsIn } from '../../common/placement/location-hints.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import type { TenantUsage } from '../../common/reports/usage.ts';
 import {
   type Move,
   moveSchema,
@@ -20,6 +20,7 @@ import {
   tenantSchema,
   tenantStates,
 } from '../../common/responses/tenant.ts';
+import { withConfig } from '../../common/settings/config.ts';
 import {
   recordSettings,
   type Settings,
@@ -27,7 +28,6 @@ import {
   settingsFrom,
   wholeNumber,
 } from '../../common/settings/tenant-settings.ts';
-import type { TenantUsage } from '../../common/reports/usage.ts';
 import type { ControlEnv } from '../env.ts';
 import { openEnum, parseRow } from '../parse-row.ts';
 import type { Row } from '../registry.ts';

@@ -1,8 +1,8 @@
 /** The last report of each tenant's leader: its members, size and health (usage/reports.ts). */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import type { MemberStatus } from '../../common/protocol/member.ts';
 import type { TenantUsage } from '../../common/reports/usage.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, type RegistryChange, type Row, readRow } from '../registry.ts';
 import { type Tenant, type TenantRecord, usageKey } from './record.ts';

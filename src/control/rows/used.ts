@@ -1,7 +1,7 @@
 /** The row that holds a tenant's daily usage (usage/daily.ts). */
 import * as v from 'valibot';
-import { configOf } from '../../common/settings/config.ts';
 import { usageDaysMax } from '../../common/protocol/limits.ts';
+import { configOf } from '../../common/settings/config.ts';
 import type { ControlEnv } from '../env.ts';
 import { parseRow } from '../parse-row.ts';
 import type { Row } from '../registry.ts';

@@ -7,7 +7,12 @@ import {
   stayingNodes,
   votersMax,
 } from '../../common/cluster/node-list.ts';
-import { isDefaultId, type MemberStatus, systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import {
+  isDefaultId,
+  type MemberStatus,
+  systemTenant,
+  type TenantId,
+} from '../../common/protocol/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { hasServed, type TenantRecord } from './record.ts';
 

@@ -2,9 +2,10 @@
  * Runs a large survey in the registry's leader. It reads about 1 KB for each tenant, in several calls for each
  * page, which would take minutes from another continent.
  */
+
+import { memberPaths, systemTenant } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { isSelfHosted } from '../../common/settings/config.ts';
-import { memberPaths, systemTenant } from '../../common/protocol/member.ts';
 import { remainingMs, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupOf } from '../../group/group.ts';
 import { memberStub } from '../../group/post.ts';

@@ -2,11 +2,17 @@
  * Finds the group for an ID that an application has stored (docs/decisions/names.md#opening-a-tenant-by-its-id).
  * The ID leads to its own group, and later to the tenant with the same origin. It never creates a tenant.
  */
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { perEnv, withConfig } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
+
 import { foundingSlots } from '../../common/protocol/limits.ts';
-import { isDefaultId, isTenantId, type TenantId, withMetrics } from '../../common/protocol/member.ts';
+import {
+  isDefaultId,
+  isTenantId,
+  type TenantId,
+  withMetrics,
+} from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { perEnv, withConfig } from '../../common/settings/config.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';

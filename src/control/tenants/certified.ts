@@ -6,9 +6,9 @@
  * certificate for a later one also has that tenant's original ID (`originOf`).
  */
 
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
-import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { isDeleted } from '../../group/group.ts';
 import { refused } from '../../group/result.ts';

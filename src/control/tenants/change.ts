@@ -2,6 +2,7 @@
 
 import { nodeList } from '../../common/cluster/node-list.ts';
 import { defaultTenant } from '../../common/protocol/member.ts';
+import { votersOf } from '../../common/reports/usage.ts';
 import {
   changedSettings,
   type LabelsPatch,
@@ -11,7 +12,6 @@ import {
   type SettingsPatch,
   settingList,
 } from '../../common/settings/tenant-settings.ts';
-import { votersOf } from '../../common/reports/usage.ts';
 import { groupSize } from '../../group/env.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { dueKey } from '../jobs/job.ts';

@@ -8,9 +8,9 @@
  */
 
 import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
 import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { operator } from '../../group/credentials.ts';
 import { causeOf } from '../../group/result.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';

@@ -1,9 +1,9 @@
 /** Creates a tenant: writes its record first, and then creates its group. */
 
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { jurisdictions, namespaceFor } from '../../common/placement/jurisdiction.ts';
 import { defaultTenant, type TenantId, withHistory } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import {
   changedSettings,
   newNameProblem,

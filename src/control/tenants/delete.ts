@@ -5,8 +5,8 @@
  * The name `default` is never free: it passes to an empty tenant.
  */
 
-import { configOf } from '../../common/settings/config.ts';
 import { defaultTenant } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { parseEach } from '../parse-row.ts';
 import {
   type ControlContext,

@@ -1,9 +1,9 @@
 /** The ways in which an operation on a tenant is refused. The router maps them to HTTP. */
 
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { etcdErrors } from '../../common/protocol/errors.ts';
 import { jurisdictionOf, namespaceFor } from '../../common/placement/jurisdiction.ts';
+import { etcdErrors } from '../../common/protocol/errors.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { readSettingsProblem } from '../../common/settings/tenant-settings.ts';
 import type { Refused } from '../../group/result.ts';
 import type { ControlEnv } from '../env.ts';

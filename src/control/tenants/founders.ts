@@ -11,7 +11,6 @@
  */
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { dateMs } from '../../common/runtime/clock.ts';
 import {
   furtherSlots,
   isNeededToFound,
@@ -23,9 +22,14 @@ import {
   onePerNode,
 } from '../../common/cluster/node-list.ts';
 import { pingAllNodes } from '../../common/cluster/nodes.ts';
-import { type BirthAnswer, BirthAnswerSchema, BirthQuestionSchema } from '../../common/gen/peer_pb.js';
+import {
+  type BirthAnswer,
+  BirthAnswerSchema,
+  BirthQuestionSchema,
+} from '../../common/gen/peer_pb.js';
 import { foundingSlots, informedSlotsMin } from '../../common/protocol/limits.ts';
 import { memberPaths, type TenantId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { memberStub } from '../../group/post.ts';
 import { randomId } from '../../group/snapshot/write.ts';

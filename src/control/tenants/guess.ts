@@ -2,8 +2,9 @@
  * A restarted node guesses a tenant's ID from its name or token, and learns of a replacement when the old group
  * refuses a request. A request that cannot be repeated needs that knowledge first (docs/decisions/names.md#finding-a-group).
  */
-import { isSelfHosted } from '../../common/settings/config.ts';
+
 import type { TenantId } from '../../common/protocol/member.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
 import type { ControlEnv } from '../env.ts';

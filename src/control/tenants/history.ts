@@ -2,8 +2,9 @@
  * A new tenant compacts its history to fit its quota, although nobody has chosen that. Its record
  * says so in `default_history`, which is not a setting, so only the restore of a whole deployment copies it.
  */
-import { configOf } from '../../common/settings/config.ts';
+
 import type { MemberStatus } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import type { GroupStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 

@@ -2,12 +2,13 @@
  * Keeps a restored or emptied tenant where its voters were. A tenant without `regions` was created near its
  * first request, so only its members and their reports know that place.
  */
-import { configOf, isSelfHosted, withConfig } from '../../common/settings/config.ts';
-import { foundingSlots } from '../../common/protocol/limits.ts';
+
 import { regionOfSlot, slotsInRegion } from '../../common/placement/location-hints.ts';
-import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { hintsOfSlot } from '../../common/placement/spread.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { type TenantUsage, votersOf } from '../../common/reports/usage.ts';
+import { configOf, isSelfHosted, withConfig } from '../../common/settings/config.ts';
 import { groupStatus, memberStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { slotRegions } from '../placement.ts';

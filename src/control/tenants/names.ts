@@ -3,12 +3,9 @@
  * ID is valid until its group is reported closed. Functions that call the registry throw RegistryError.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { configOf, isSelfHosted } from '../../common/settings/config.ts';
-import { isScratchName } from '../../common/protocol/drill.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
+import { isScratchName } from '../../common/protocol/drill.ts';
 import {
   defaultIdPrefix,
   defaultTenant,
@@ -17,6 +14,9 @@ import {
   type TenantId,
   tenantPattern,
 } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf, isSelfHosted } from '../../common/settings/config.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';

@@ -4,8 +4,8 @@
  */
 
 import { isInherited } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../common/gen/peer_pb.js';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';

@@ -2,10 +2,11 @@
  * Tenants for the operator's own code (src/embed/open-store.ts), which needs no `/admin`: a name that no tenant
  * has ever had becomes a tenant with its first call. HTTP finds the same tenant from then on.
  */
-import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+
 import { beingCreated } from '../../common/protocol/errors.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { operator } from '../../group/credentials.ts';
 import { isExpired, startDeadline, withTimeout } from '../../group/deadline.ts';

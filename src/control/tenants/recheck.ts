@@ -5,8 +5,8 @@
  * Operations still make their own comparison (rows/outdated.ts), because they do not wait for this job.
  */
 import * as v from 'valibot';
-import { dateMs } from '../../common/runtime/clock.ts';
 import { reasonOf } from '../../backup/files.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { dueKey, jobIds, type Reconciler, Unfinished } from '../jobs/job.ts';

@@ -3,8 +3,8 @@
  * reopen it, although its name may belong to another group by now (consensus-rules.md 19).
  */
 
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { systemTenant, type TenantId, withMetrics } from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, newestOf, witnessesOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';

@@ -3,11 +3,11 @@
  * (docs/decisions/names.md#finding-a-group). A request never moves from one customer to another.
  */
 import { create } from '@bufbuild/protobuf';
+import { RangeRequestSchema } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { defaultTenant, isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
-import { RangeRequestSchema } from '../../common/gen/rpc_pb.js';
-import { defaultTenant, isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import { operator } from '../../group/credentials.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { isDeleted } from '../../group/group.ts';

@@ -10,12 +10,12 @@
  * The two groups are never open at the same time (consensus-rules.md 16).
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
-import { attentionReasons } from '../../common/responses/tenant.ts';
 import type { TenantUsage } from '../../common/reports/usage.ts';
+import { attentionReasons } from '../../common/responses/tenant.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { refused } from '../../group/result.ts';
 import { isUnsaved, readBackupStatus } from '../backups/status.ts';

@@ -1,11 +1,12 @@
 /** Creates, backs up and purges the scratch tenants of drills (common/protocol/drill.ts). */
-import { configOf } from '../../common/settings/config.ts';
-import { asScratchId, scratchLifetimeMs, scratchNameOf } from '../../common/protocol/drill.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
-import type { SomeSettings } from '../../common/settings/tenant-settings.ts';
+
 import { reasonOf } from '../../backup/files.ts';
 import { keyProblem } from '../../backup/keys.ts';
 import { folderOf } from '../../backup/saved.ts';
+import { asScratchId, scratchLifetimeMs, scratchNameOf } from '../../common/protocol/drill.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
+import type { SomeSettings } from '../../common/settings/tenant-settings.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { previousKeyId } from '../backups/round.ts';

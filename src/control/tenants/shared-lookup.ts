@@ -6,8 +6,8 @@
  * It polls, because the runtime drops a lookup whose client disconnects.
  */
 import { sleep, steadyMs } from '../../common/runtime/clock.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import type { ControlEnv } from '../env.ts';
 

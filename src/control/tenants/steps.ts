@@ -4,9 +4,9 @@
  * RegistryError.
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import { furtherSlots, nodeList } from '../../common/cluster/node-list.ts';
 import { defaultTenant } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { agreedTime, jobTimeMs } from '../agreed-time.ts';
 import { markPurged } from '../backups/deleted.ts';
 import { saveGroups } from '../backups/groups.ts';

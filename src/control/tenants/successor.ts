@@ -4,8 +4,8 @@
  * interrupted.
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { dueKey, Unfinished } from '../jobs/job.ts';

@@ -6,9 +6,9 @@
  * repeated report counts once.
  */
 
-import { configOf } from '../../common/settings/config.ts';
 import { isScratchId } from '../../common/protocol/drill.ts';
 import type { CountedDay, CountedUse } from '../../common/reports/usage.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { dayMs } from '../../common/util/parse-time.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { dueKey, jobIds } from '../jobs/job.ts';

@@ -2,8 +2,9 @@
  * Reports of version 0.3.0 do not name the members' regions, and a tenant without writes sends no new report.
  * The list of tenants that need attention therefore queries such a tenant's members, until all have responded.
  */
-import { configOf } from '../../common/settings/config.ts';
+
 import type { TenantUsage } from '../../common/reports/usage.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import type { ControlContext } from '../registry.ts';
 import type { TenantRecord } from '../rows/record.ts';

@@ -4,12 +4,15 @@
  */
 
 import { tokensInUse } from '../../common/auth/expiring-tokens.ts';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { foundingSlots } from '../../common/protocol/limits.ts';
 import { assignedRegion } from '../../common/placement/location-hints.ts';
-import { isDefaultId, memberPaths, systemTenant, type TenantId } from '../../common/protocol/member.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
+import {
+  isDefaultId,
+  memberPaths,
+  systemTenant,
+  type TenantId,
+} from '../../common/protocol/member.ts';
 import {
   isWorthStoring,
   type MemberReport,
@@ -18,6 +21,8 @@ import {
   votersOf,
   wasLimited,
 } from '../../common/reports/usage.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { memberStub } from '../../group/post.ts';

@@ -6,8 +6,8 @@ import {
   tokenState,
   tokensInUse,
 } from '../../common/auth/expiring-tokens.ts';
-import { dateMs } from '../../common/runtime/clock.ts';
 import type { TenantUsage } from '../../common/reports/usage.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, type Row, readRow } from '../registry.ts';
 import { alertsOf } from '../rows/alerts.ts';

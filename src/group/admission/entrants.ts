@@ -1,11 +1,11 @@
 /** Decides which requests pass the gate, how much of a seat each takes, and how urgent each is. */
 import { fromBinary } from '@bufbuild/protobuf';
 import { nodeOf } from '../../common/cluster/node-list.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { CommandSchema } from '../../common/gen/command_pb.js';
 import type { DeleteRangeRequest, TxnRequest } from '../../common/gen/rpc_pb.js';
 import { systemTenant } from '../../common/protocol/member.ts';
 import { rateBucketOf } from '../../common/protocol/rate-buckets.ts';
+import { isSelfHosted } from '../../common/settings/config.ts';
 import { groupOf } from '../group.ts';
 import type { MemberOp } from '../prepare.ts';
 import type { GroupRequest } from '../result.ts';

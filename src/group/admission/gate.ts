@@ -5,10 +5,11 @@
  * gets the next one. It is refused when its time is nearly up, or earlier once requests have run out of time
  * under a load that keeps standing. A refused request has not been sent to any member (consensus rule 1).
  */
-import { steadyMs } from '../../common/runtime/clock.ts';
+
 import { delayTargetMs, nodeLoad, windowMs } from '../../common/cluster/node-load.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import type { KeepAlive } from '../env.ts';
 import type { RequestTimer } from '../request-timer.ts';

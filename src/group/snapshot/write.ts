@@ -4,7 +4,6 @@
  * another instance.
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { sleep } from '../../common/runtime/clock.ts';
 import {
   RestoreReply_Outcome as Outcome,
   type RestoreCommitSchema,
@@ -14,6 +13,7 @@ import {
 } from '../../common/gen/backup_pb.js';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import { memberPaths, type TenantId } from '../../common/protocol/member.ts';
+import { sleep } from '../../common/runtime/clock.ts';
 import { withTimeout } from '../deadline.ts';
 import type { GroupEnv } from '../env.ts';
 import { platformFault } from '../platform-errors.ts';

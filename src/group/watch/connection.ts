@@ -10,7 +10,6 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs, jitteredBackoffMs, sleep, steadyDelay, steadyMs } from '../../common/runtime/clock.ts';
 import type { AuthCaller } from '../../common/gen/member_pb.js';
 import {
   type LockWaiter,
@@ -21,6 +20,13 @@ import {
 } from '../../common/gen/watch_pb.js';
 import { isReplicaSlot } from '../../common/placement/location-hints.ts';
 import { firstAskHeader, type TenantId } from '../../common/protocol/member.ts';
+import {
+  dateMs,
+  jitteredBackoffMs,
+  sleep,
+  steadyDelay,
+  steadyMs,
+} from '../../common/runtime/clock.ts';
 import type { Subrequests } from '../../common/runtime/subrequests.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';
 import type { Credentials } from '../credentials.ts';

@@ -3,8 +3,9 @@
  * connections to the group share it, so the number of pings and probes does not grow with the
  * number of watches (docs/decisions/watch.md).
  */
-import { steadyMs } from '../../common/runtime/clock.ts';
+
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import type { MemberPosition } from '../../common/wire/watch-protocols.ts';
 import { type Group, groupOf } from '../group.ts';
 

@@ -4,9 +4,9 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { PingSchema } from '../../common/gen/member_pb.js';
 import { memberPaths, type TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { anonymous } from '../credentials.ts';
 import { startDeadline, withTimeout } from '../deadline.ts';
 import type { GroupEnv } from '../env.ts';

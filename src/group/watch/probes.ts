@@ -6,8 +6,9 @@
  * A socket belongs to the request that opened it. So each connection opens the probes that its
  * isolate lacks, and when it ends, another connection replaces them.
  */
-import { steadyMs } from '../../common/runtime/clock.ts';
+
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import type { GroupEnv } from '../env.ts';
 import { groupOf } from '../group.ts';
 import { hasLeader } from '../leader.ts';

@@ -7,9 +7,9 @@
  * others open a new socket and resume, as they do when a member fails.
  */
 import { fromBinary, toJsonString } from '@bufbuild/protobuf';
-import { steadyDelay } from '../../common/runtime/clock.ts';
 import { AuthCallerSchema } from '../../common/gen/member_pb.js';
 import { type WatchAsk, WatchTellSchema } from '../../common/gen/watch_pb.js';
+import { steadyDelay } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
 import { MultiplexedConnection, Multiplexer } from '../../watch/multiplexer.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';

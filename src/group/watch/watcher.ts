@@ -1,9 +1,9 @@
 /** Resolves a watching client's identity once, because its watches may outlive its token. */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { type AuthCaller, AuthCallerSchema, AuthWhoIsSchema } from '../../common/gen/member_pb.js';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import type { Credentials } from '../credentials.ts';
 import { startDeadline } from '../deadline.ts';
 import type { GroupEnv } from '../env.ts';

@@ -1,6 +1,7 @@
 /** Decides whether a caller has the permissions that an operation needs, in the current state. */
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+
 import { type Identity, TokenScope } from '../../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { binaryString, type IntervalSet } from '../../common/util/intervals.ts';
 import { sizeLimitRulesVersion } from '../common/rules-versions.ts';
 import { drain } from '../reads/range.ts';

@@ -1,8 +1,8 @@
 /** Reports a caller's permissions, so that a user interface can offer only the allowed actions. */
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { CallerRightsSchema } from '../../common/gen/member_pb.js';
 import { TokenScope } from '../../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { endOfKeys, fromBinaryString, IntervalSet } from '../../common/util/intervals.ts';
 import type { Grants } from '../state/auth/grants.ts';
 import { claimsOf } from '../state/auth/tokens.ts';

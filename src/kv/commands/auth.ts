@@ -4,7 +4,6 @@
  * whether the caller may make the change.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { Permission } from '../../common/gen/auth_pb.js';
 import type { RoleRecord, UserRecord } from '../../common/gen/auth_records_pb.js';
 import type { AuthChange } from '../../common/gen/command_pb.js';
@@ -15,6 +14,7 @@ import {
   type AuthRoleRevokePermissionRequest,
   type AuthUserAddRequest,
 } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { compareBytes } from '../../common/util/bytes.ts';
 import { rootOnly } from '../access/needs.ts';
 import { rootRole } from '../access/permit.ts';

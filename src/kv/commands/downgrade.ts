@@ -3,7 +3,6 @@
  * stores the announcement and waits for older binaries to join. Quorate only stores and reports it.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { loggedSeries, seriesOf } from '../../common/etcd/downgrade-target.ts';
 import {
   DowngradeRequest_DowngradeAction as Action,
@@ -11,6 +10,7 @@ import {
   type DowngradeResponse,
   DowngradeResponseSchema,
 } from '../../common/gen/maintenance_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { groupAdmin } from '../access/needs.ts';
 import { clusterRulesVersion } from '../common/rules-versions.ts';
 import { failure, type Outcome } from '../state/outcome.ts';

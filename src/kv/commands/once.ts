@@ -11,9 +11,9 @@
  * wrong clock, records may be evicted too early or too late, but all members still agree.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type EtcdErrorName, isEtcdErrorName } from '../../common/protocol/errors.ts';
 import type { Command, Once } from '../../common/gen/command_pb.js';
 import { type OnceResult, OnceResultSchema } from '../../common/gen/once_pb.js';
+import { type EtcdErrorName, isEtcdErrorName } from '../../common/protocol/errors.ts';
 import { onceKeptMs, onceRepeatedMs } from '../../common/protocol/limits.ts';
 import { compareBytes } from '../../common/util/bytes.ts';
 import { rootOnly } from '../access/needs.ts';

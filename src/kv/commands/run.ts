@@ -6,7 +6,6 @@
  * those before it have written, and all versions are added at the end, or before a key gets a new TTL.
  */
 
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type DeleteRangeResponse,
@@ -16,6 +15,7 @@ import {
   Compare_CompareTarget as Target,
   type TxnResponse,
 } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { binaryString } from '../../common/util/intervals.ts';
 import { keepShape } from '../../common/util/keep-shape.ts';
 import { type FastPathCompare, type FastPathOp, isWrite } from '../../common/wire/fast-path-txn.ts';

@@ -7,7 +7,6 @@
  * back the whole change, so a transaction is atomic and has the same effect on every member.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   type PutRequest,
   type RangeRequest,
@@ -18,6 +17,7 @@ import {
   type TxnResponse,
   TxnResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { valueBytesPerVersion } from '../../common/protocol/limits.ts';
 import { compareBytes } from '../../common/util/bytes.ts';
 import { type Bounds, boundsOf } from '../common/bounds.ts';

@@ -18,7 +18,11 @@ import {
   RangeRequest_SortTarget as SortTarget,
   type TxnRequest,
 } from '../../common/gen/rpc_pb.js';
-import { maxReplyBytes, maxRequestBytes, valueBytesPerVersion } from '../../common/protocol/limits.ts';
+import {
+  maxReplyBytes,
+  maxRequestBytes,
+  valueBytesPerVersion,
+} from '../../common/protocol/limits.ts';
 import { binaryString } from '../../common/util/intervals.ts';
 import { boundsOf } from '../common/bounds.ts';
 import { liveValueBytes } from '../state/lookup.ts';

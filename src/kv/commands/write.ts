@@ -7,7 +7,6 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type DeleteRangeRequest,
@@ -16,6 +15,7 @@ import {
   type PutRequest,
   type PutResponse,
 } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { maxRequestBytes } from '../../common/protocol/limits.ts';
 import { type Bounds, boundsOf } from '../common/bounds.ts';
 import type { Position } from '../common/position.ts';

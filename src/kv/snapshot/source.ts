@@ -13,12 +13,12 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { deadlineOf } from '../../common/keys/fixed-leases.ts';
 import {
   type SnapshotHeader,
   type SnapshotVersion,
   SnapshotVersionSchema,
 } from '../../common/gen/snapshot_pb.js';
+import { deadlineOf } from '../../common/keys/fixed-leases.ts';
 import { beginning, type Position } from '../common/position.ts';
 import { replacedLease } from '../state/ended-leases.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';

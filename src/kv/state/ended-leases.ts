@@ -1,6 +1,12 @@
 /** The history's records of fixed leases that have ended (docs/decisions/deadlines.md). */
-import { deadlineOf, isFixedLeaseIdOf, markFixed, serialOf } from '../../common/keys/fixed-leases.ts';
+
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
+import {
+  deadlineOf,
+  isFixedLeaseIdOf,
+  markFixed,
+  serialOf,
+} from '../../common/keys/fixed-leases.ts';
 import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import type { LiveVersion } from '../storage/version.ts';
 import type { FixedLease } from './fixed-leases.ts';

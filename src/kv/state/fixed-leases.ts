@@ -5,8 +5,9 @@
  * may divide their pages differently. Changes stay in memory until the progress is saved, because they can be
  * replayed from the log. A page that an open snapshot sees is retained, like any other record.
  */
-import { deadlineOf, markFixed } from '../../common/keys/fixed-leases.ts';
+
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
+import { deadlineOf, markFixed } from '../../common/keys/fixed-leases.ts';
 import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
 import { DamagedRow } from '../storage/bytes.ts';

@@ -1,6 +1,11 @@
 /** Operations that involve both ordinary and fixed leases, which share one space of IDs. */
 
-import { deadlineOf, fixedLeaseId, isFixedLeaseIdOf, minTtlMs } from '../../common/keys/fixed-leases.ts';
+import {
+  deadlineOf,
+  fixedLeaseId,
+  isFixedLeaseIdOf,
+  minTtlMs,
+} from '../../common/keys/fixed-leases.ts';
 import { fromBinaryString } from '../../common/util/intervals.ts';
 import { isShared } from './attachments.ts';
 import type { FixedLease } from './fixed-leases.ts';

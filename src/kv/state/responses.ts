@@ -7,8 +7,9 @@
  * A plain row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
  * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.
  */
-import { onceRepeatedMs } from '../../common/protocol/limits.ts';
+
 import { CacheAccount } from '../../common/memory/account.ts';
+import { onceRepeatedMs } from '../../common/protocol/limits.ts';
 import { bytesEqual } from '../../common/util/bytes.ts';
 import { packedResponseRulesVersion } from '../common/rules-versions.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';

@@ -6,7 +6,11 @@
  * has removed the member. A member whose group was given up stops in the same way (slot/given-up.ts).
  */
 import { create } from '@bufbuild/protobuf';
-import { type MemberReply, type MemberRequest, Redirect_Reason } from '../../common/gen/member_pb.js';
+import {
+  type MemberReply,
+  type MemberRequest,
+  Redirect_Reason,
+} from '../../common/gen/member_pb.js';
 import { type Tombstone, Tombstone_Kind, TombstoneSchema } from '../../common/gen/peer_pb.js';
 import type { MemberStatus } from '../../common/protocol/member.ts';
 import { allMembers } from '../../raft/configuration.ts';

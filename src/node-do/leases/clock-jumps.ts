@@ -3,8 +3,8 @@
  * how long it has been serving. On Cloudflare, clocks are never set.
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
 import type { ListEnv } from '../../common/cluster/node-list.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { abortAfter } from '../../common/util/abort-after.ts';
 

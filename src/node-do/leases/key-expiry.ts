@@ -4,8 +4,8 @@
  * need nothing here, because the state machine deletes the overdue keys that they access.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { CommandSchema } from '../../common/gen/command_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { Needs } from '../../kv/access/needs.ts';
 import { noValues } from '../../kv/commands/kept-values.ts';
 import { innermost, needsOfCommand, rulesOf } from '../../kv/commands/table.ts';

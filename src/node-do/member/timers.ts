@@ -6,8 +6,9 @@
  * clock still: no deadline would pass, later timers would not fire, and leases would be renewed from a time
  * long past. So such a chain is interrupted at intervals by I/O, which lets the clock catch up.
  */
-import { sleep } from '../../common/runtime/clock.ts';
+
 import { nodeLoad } from '../../common/cluster/node-load.ts';
+import { sleep } from '../../common/runtime/clock.ts';
 
 export interface TimerHost {
   /** The member's steady clock. */

@@ -2,11 +2,12 @@
  * A node keeps this state for the check that each of its members runs once after the node's start
  * (node-do/slot/given-up.ts). An object cannot remember this, because it restarts whenever it was idle.
  */
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
-import { memberName, type TenantId } from '../../common/protocol/member.ts';
+
 import { nodeList, nodeOf } from '../../common/cluster/node-list.ts';
 import { isSilent, type NodesEnv, recordSilence } from '../../common/cluster/nodes.ts';
+import { memberName, type TenantId } from '../../common/protocol/member.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 
 export interface ReturnCheck {
   /** In a cluster of nodes, this is true from the node's start until `complete`. */

@@ -1,7 +1,8 @@
 /** The messages that wait for the next call to a peer. */
-import { largeBytes } from '../network/link.ts';
+
 import { payloadBytes } from '../../raft/log.ts';
 import type { Message } from '../../raft/types.ts';
+import { largeBytes } from '../network/link.ts';
 
 /** A full outbox drops its oldest message. Raft retransmits what is lost. */
 const outboxMax = 64;

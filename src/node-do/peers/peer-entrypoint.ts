@@ -5,10 +5,15 @@
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
 import { equalBytes } from '../../common/auth/constant-time.ts';
-import { dateMs } from '../../common/runtime/clock.ts';
 import { isDiskFull } from '../../common/cluster/disk.ts';
 import { listLocalSlots, listLocalTenants } from '../../common/cluster/local-tenants.ts';
-import { adoptList, decodeList, encodeList, hasLeft, nodeOf } from '../../common/cluster/node-list.ts';
+import {
+  adoptList,
+  decodeList,
+  encodeList,
+  hasLeft,
+  nodeOf,
+} from '../../common/cluster/node-list.ts';
 import { nodeLoad } from '../../common/cluster/node-load.ts';
 import {
   type CopyVerdict,
@@ -25,9 +30,10 @@ import {
   tenantsPath,
 } from '../../common/cluster/nodes.ts';
 import { reportedFilesMax, spareFiles } from '../../common/cluster/spare-files.ts';
-import { configOf, ownEnv } from '../../common/settings/config.ts';
 import { parseMemberName, type TenantId } from '../../common/protocol/member.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
+import { configOf, ownEnv } from '../../common/settings/config.ts';
 
 const encoder = new TextEncoder();
 

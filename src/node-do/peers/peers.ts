@@ -15,12 +15,12 @@
  * they stay open after their timeout, while the next call is sent beside them.
  */
 
-import { Link, largeBytes, slowestMs } from '../network/link.ts';
 import { slowRoundTripMs } from '../../common/protocol/limits.ts';
 import { transferMs } from '../../raft/reply-timeouts.ts';
 import type { Links, MemberId, Message } from '../../raft/types.ts';
 import type { Counters } from '../counters.ts';
 import { slotOf } from '../ids.ts';
+import { Link, largeBytes, slowestMs } from '../network/link.ts';
 import type { Clock, Network } from '../platform.ts';
 import { farMs } from '../queues/pacing.ts';
 import { dataBytes, enqueue, hasData, isCatchUp, isReply } from './outbox.ts';

@@ -1,6 +1,5 @@
 /** A member's links and sockets to its peers on the other nodes of a self-hosted cluster. */
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import { Link } from '../network/link.ts';
+
 import {
   hasLeft,
   isHostedHere,
@@ -15,10 +14,12 @@ import {
   pingNode,
   recordResponse,
 } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { type MemberName, memberPaths } from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
+import { Link } from '../network/link.ts';
 import { PeerSocket, serveSocket } from './peer-sockets.ts';
 
 /** Keyed by the number of the other node. All members of a self-hosted node run in one isolate. */

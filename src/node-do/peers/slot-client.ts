@@ -11,10 +11,14 @@ import {
   SuccessionSchema,
   Tombstone_Kind,
 } from '../../common/gen/peer_pb.js';
-import { foundingSlots, informedSlotsMin } from '../../common/protocol/limits.ts';
-import { assignedRegion, hintsIn, type LocationHint } from '../../common/placement/location-hints.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
+import {
+  assignedRegion,
+  hintsIn,
+  type LocationHint,
+} from '../../common/placement/location-hints.ts';
 import { hintsOfSlot } from '../../common/placement/spread.ts';
+import { foundingSlots, informedSlotsMin } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { MembershipTarget } from '../../raft/membership.ts';
 import type { MemberId } from '../../raft/types.ts';

@@ -4,9 +4,13 @@
  * wait for which entry.
  */
 
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
-import { maxBatchBytes, maxVersionsPerEntry, valueBytesPerVersion } from '../../common/protocol/limits.ts';
 import { Account } from '../../common/memory/account.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import {
+  maxBatchBytes,
+  maxVersionsPerEntry,
+  valueBytesPerVersion,
+} from '../../common/protocol/limits.ts';
 import type { KeptValues } from '../../kv/commands/kept-values.ts';
 import { workOfChange } from '../../kv/storage/version-store.ts';
 import type { Entry, LogIndex, Message, Term } from '../../raft/types.ts';

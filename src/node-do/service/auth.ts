@@ -5,7 +5,6 @@
  */
 import { create, type DescMessage, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { LoginAttempts } from '../../common/auth/login-attempts.ts';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { Permission_Type, PermissionSchema } from '../../common/gen/auth_pb.js';
 import {
   type AuthBegin,
@@ -24,6 +23,7 @@ import {
   AuthUserGetResponseSchema,
   AuthUserListResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { anyUser, type Needs, rootOnly } from '../../kv/access/needs.ts';
 import { rootRole } from '../../kv/access/permit.ts';
 import type { Auth } from '../../kv/state/auth/auth.ts';

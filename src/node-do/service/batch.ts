@@ -5,16 +5,16 @@
  */
 
 import { fromBinary, isFieldSet, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   type MemberReply,
   MemberReplySchema,
   type MemberRequest,
   MemberRequestSchema,
 } from '../../common/gen/member_pb.js';
-import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { largeReplyBytes } from '../../common/memory/send.ts';
 import { Reservation } from '../../common/memory/share.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { keyOfRange, putOfCounted } from '../../common/wire/fast-path-messages.ts';
 import { CachingDecoder, joinReply, splitRequest } from '../../common/wire/member-messages.ts';

@@ -4,9 +4,10 @@
  * A router's call waits before its body is read. If it is rejected, the member has seen none of its
  * commands, so the client may retry (consensus-rules.md 1). Messages of other members never wait.
  */
-import { maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
+
 import { largeReplyBytes, sendCounted } from '../../common/memory/send.ts';
 import { Reservation, Share } from '../../common/memory/share.ts';
+import { maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import {
   bodyOf,
   noMemory,

@@ -18,8 +18,8 @@ import {
   type MemberRecordSchema,
 } from '../../common/gen/command_pb.js';
 import type { ChangeMembership, Cluster, MemberReply } from '../../common/gen/member_pb.js';
-import { learnersMax } from '../../common/protocol/limits.ts';
 import { isReplicaSlot } from '../../common/placement/location-hints.ts';
+import { learnersMax } from '../../common/protocol/limits.ts';
 import { groupAdmin } from '../../kv/access/needs.ts';
 import { clusterRulesVersion } from '../../kv/common/rules-versions.ts';
 import { isMember, isVoter } from '../../raft/configuration.ts';

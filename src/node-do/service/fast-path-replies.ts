@@ -4,7 +4,11 @@
 
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { type TtlPutResponse, TtlPutResponseSchema } from '../../common/gen/expiry_pb.js';
-import { CounterSchema, type Incremented, IncrementedSchema } from '../../common/gen/increment_pb.js';
+import {
+  CounterSchema,
+  type Incremented,
+  IncrementedSchema,
+} from '../../common/gen/increment_pb.js';
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   type DeleteRangeResponse,

@@ -3,7 +3,6 @@
  * live, lists, and the queries of other members' watchdogs.
  */
 import { create, type DescMessage, type MessageShape, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   LeaseKeepAliveRepliesSchema,
   type MemberReply,
@@ -15,6 +14,7 @@ import {
   type LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { leasesMax } from '../../common/protocol/limits.ts';
 import {
   anyChange,

@@ -4,8 +4,6 @@
  * operator needs the state of a member that lags or has no leader.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
-import { etcdErrors } from '../../common/protocol/errors.ts';
 import { reportedTarget } from '../../common/etcd/downgrade-target.ts';
 import { etcdSeries, etcdVersions } from '../../common/etcd/version.ts';
 import {
@@ -25,6 +23,8 @@ import {
   type MaintenanceQuery,
   type MemberReply,
 } from '../../common/gen/member_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { etcdErrors } from '../../common/protocol/errors.ts';
 import { mayBeOutdated } from '../../common/protocol/outdated-refusals.ts';
 import { anyUser, type Needs, rootOnly } from '../../kv/access/needs.ts';
 import { foldTo32Bits } from '../../kv/hashes/logical.ts';

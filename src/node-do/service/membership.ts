@@ -4,8 +4,9 @@
  * Clients name slots. A slot that is not a member is queried for the incarnation that it offers.
  * Only that incarnation can be added, and only a message that names it makes the slot a member.
  */
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+
 import type { ChangeMembership } from '../../common/gen/member_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { allMembers, isMember, isVoter, sameMembers } from '../../raft/configuration.ts';
 import type { TransferResult } from '../../raft/leadership.ts';
 import type { MembershipRefusal, MembershipTarget } from '../../raft/membership.ts';

@@ -1,11 +1,11 @@
 /** Serves reads of keys, pings and the member list, at a read point or from the local state. */
 
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { MemberReply, MemberRequest } from '../../common/gen/member_pb.js';
 import type { RangeResponse } from '../../common/gen/rpc_pb.js';
-import { maxReplyBytes } from '../../common/protocol/limits.ts';
 import { largeReplyBytes } from '../../common/memory/send.ts';
 import { Reservation } from '../../common/memory/share.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { maxReplyBytes } from '../../common/protocol/limits.ts';
 import {
   anyUser,
   type Needs,

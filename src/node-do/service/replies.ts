@@ -7,7 +7,6 @@ import {
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { etcdSeries } from '../../common/etcd/version.ts';
 import {
   type KeyCounts,
@@ -49,6 +48,7 @@ import {
   TxnResponseSchema,
 } from '../../common/gen/rpc_pb.js';
 import { TenantChangedSchema } from '../../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { protocolVersion } from '../../common/protocol/limits.ts';
 import { joinBytes } from '../../common/util/bytes.ts';
 import type { TruncatedRange } from '../../kv/browse/browse.ts';

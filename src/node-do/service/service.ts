@@ -5,7 +5,6 @@
  * command is proposed twice, and an unknown outcome is reported as unknown (consensus rule 1).
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { LeasePageSchema, LockPageSchema } from '../../common/gen/browse_pb.js';
 import {
   type Cluster,
@@ -17,6 +16,7 @@ import {
   WallTimeSchema,
 } from '../../common/gen/member_pb.js';
 import { NoteSchema, TenantChangeSchema } from '../../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { defaultRequestTimeoutMs, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { rateBucketOf } from '../../common/protocol/rate-buckets.ts';
 import { groupAdmin, type Needs, rootOnly } from '../../kv/access/needs.ts';

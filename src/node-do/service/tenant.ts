@@ -2,7 +2,6 @@
  * Serves queries about the group's service records: tokens, audit log and migration (tenant.proto).
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { MemberReply } from '../../common/gen/member_pb.js';
 import {
   ApiTokensSchema,
@@ -10,6 +9,7 @@ import {
   TenantChangedSchema,
   type TenantQuery,
 } from '../../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { Outcome } from '../../kv/state/outcome.ts';
 import type { LocalMember } from '../local-member.ts';
 import { migrationState } from './migration.ts';

@@ -10,10 +10,10 @@
  * lease beyond the number that a leader keeps in memory.
  */
 
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { mayWriteKeyTwice } from '../../common/etcd/checks.ts';
 import { type Command, CommandSchema } from '../../common/gen/command_pb.js';
 import { AlarmType } from '../../common/gen/maintenance_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { leasesMax, maxOnceReplyBytes, maxVersionsPerEntry } from '../../common/protocol/limits.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import { tagOf } from '../../common/wire/encoded-fields.ts';

@@ -4,9 +4,9 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type EtcdErrorName, heldByResponses } from '../../common/protocol/errors.ts';
 import { CommandSchema } from '../../common/gen/command_pb.js';
 import type { MemberReply, MemberRequest } from '../../common/gen/member_pb.js';
+import { type EtcdErrorName, heldByResponses } from '../../common/protocol/errors.ts';
 import { defaultRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { joinBytes } from '../../common/util/bytes.ts';
 import { asCaller } from '../../kv/access/caller-envelope.ts';

@@ -1,8 +1,8 @@
 /** How slot 1 creates a tenant's group, after it has checked that none exists (consensus-rules.md 2). */
 import { create } from '@bufbuild/protobuf';
-import { beingCreated } from '../../common/protocol/errors.ts';
 import { type MemberReply, Redirect_Reason } from '../../common/gen/member_pb.js';
 import { type BirthAnswer, BirthRecordSchema, Tombstone_Kind } from '../../common/gen/peer_pb.js';
+import { beingCreated } from '../../common/protocol/errors.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import type { FoundingVerdict } from '../../common/protocol/member.ts';
 import type { Platform } from '../platform.ts';

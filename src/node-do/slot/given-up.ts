@@ -4,7 +4,11 @@
  */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { pingTimeoutMs } from '../../common/cluster/nodes.ts';
-import { BirthQuestionSchema, type Succession, SuccessionSchema } from '../../common/gen/peer_pb.js';
+import {
+  BirthQuestionSchema,
+  type Succession,
+  SuccessionSchema,
+} from '../../common/gen/peer_pb.js';
 import { allMembers } from '../../raft/configuration.ts';
 import { fromWireConfiguration } from '../codec.ts';
 import { slotOf } from '../ids.ts';

@@ -7,7 +7,11 @@
  * an operator can still put the file back, or accept the loss by deleting the note.
  */
 import { create, fromJson, type JsonValue, toJson } from '@bufbuild/protobuf';
-import { type MemberReply, type MemberRequest, Redirect_Reason } from '../../common/gen/member_pb.js';
+import {
+  type MemberReply,
+  type MemberRequest,
+  Redirect_Reason,
+} from '../../common/gen/member_pb.js';
 import {
   type BirthAnswer,
   type Tombstone,

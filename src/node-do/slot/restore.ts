@@ -18,7 +18,11 @@ import {
   RestoreReplySchema,
   type RestoreRequest,
 } from '../../common/gen/backup_pb.js';
-import { type BirthRecord, BirthRecordSchema, type Configuration } from '../../common/gen/peer_pb.js';
+import {
+  type BirthRecord,
+  BirthRecordSchema,
+  type Configuration,
+} from '../../common/gen/peer_pb.js';
 import { fromHex } from '../../common/util/bytes.ts';
 import { installable } from '../../kv/snapshot/format.ts';
 import { StateMachine } from '../../kv/state-machine.ts';

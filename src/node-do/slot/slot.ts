@@ -8,7 +8,6 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { RestoreReplySchema, RestoreRequestSchema } from '../../common/gen/backup_pb.js';
 import {
   type MemberReply,
@@ -22,6 +21,7 @@ import {
   EnvelopeSchema,
   type Retirement,
 } from '../../common/gen/peer_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import { lostGroup, type MemberStatus, type RecoverRequest } from '../../common/protocol/member.ts';
 import { joinReplies, splitRequests } from '../../common/wire/member-messages.ts';

@@ -6,11 +6,11 @@ import { type DiskSpace, diskPaths, setDiskSpace } from '../../common/cluster/di
 import { listLocalSlots } from '../../common/cluster/local-tenants.ts';
 import { nodeOf } from '../../common/cluster/node-list.ts';
 import type { NodesEnv } from '../../common/cluster/nodes.ts';
-import { closeAllSockets } from '../network/open-sockets.ts';
 import { type FilesReport, spareFiles } from '../../common/cluster/spare-files.ts';
-import { configOf, ownEnv } from '../../common/settings/config.ts';
 import { memberPaths } from '../../common/protocol/member.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
+import { configOf, ownEnv } from '../../common/settings/config.ts';
+import { closeAllSockets } from '../network/open-sockets.ts';
 
 export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
   override async fetch(request: Request): Promise<Response> {

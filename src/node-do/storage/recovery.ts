@@ -5,8 +5,8 @@
  * for one that it has seen.
  */
 
-import { skippedRevisions } from '../../common/protocol/limits.ts';
 import { revisionFloor } from '../../common/keys/revision-floor.ts';
+import { skippedRevisions } from '../../common/protocol/limits.ts';
 import { encodeBatch } from '../../kv/common/batch.ts';
 import { recoveryRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';

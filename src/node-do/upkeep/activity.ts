@@ -5,8 +5,9 @@
  * The minutes belong to the isolate, which usually outlives a member that hibernates. A minute in
  * which no instance ran in this isolate is left out, because one may have run elsewhere.
  */
-import { type ActiveMinute, minuteMs, minutesKept } from '../../common/reports/activity.ts';
+
 import { memberName } from '../../common/protocol/member.ts';
+import { type ActiveMinute, minuteMs, minutesKept } from '../../common/reports/activity.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import type { Counters } from '../counters.ts';
 import type { Platform } from '../platform.ts';

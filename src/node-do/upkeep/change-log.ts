@@ -2,8 +2,9 @@
  * Logs changes of tenants, with a rate limit, because a failed node changes many tenants in the
  * same way.
  */
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+
 import { systemTenant } from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 
 /** This many tenants are named for each kind of change within `namingMs`. */
 const namedMax = 10;

@@ -7,7 +7,6 @@
  * they reach that revision. Nothing here writes a row.
  */
 
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import {
   type AttachedWatch,
   type WatchAsk,
@@ -15,8 +14,9 @@ import {
   type WatchCreate,
   type WatchTell,
 } from '../../common/gen/watch_pb.js';
-import { skippedRevisions } from '../../common/protocol/limits.ts';
 import { Account } from '../../common/memory/account.ts';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
+import { skippedRevisions } from '../../common/protocol/limits.ts';
 import { mayBeOutdated } from '../../common/protocol/outdated-refusals.ts';
 import { tryDecode } from '../../common/wire/try-decode.ts';
 import { needsOfRead } from '../../kv/access/needs.ts';

@@ -6,8 +6,8 @@
  */
 
 import { equalBytes } from '../../common/auth/constant-time.ts';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { proofRefusal, proofTimeoutMs } from '../../common/cluster/url-proof.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { abortAfter } from '../../common/util/abort-after.ts';
 import { changeNodes, newestNodes, withJoinedNode } from '../../control/nodes/change.ts';

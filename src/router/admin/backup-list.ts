@@ -1,9 +1,5 @@
 /** GET /admin/backups: the newest backup of each tenant, or all backups of one. It wakes no tenant. */
 
-import { configOf } from '../../common/settings/config.ts';
-import { type Jurisdiction, jurisdictionNames, jurisdictionOf } from '../../common/placement/jurisdiction.ts';
-import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
-import type { Admin } from '../../common/responses/admin.ts';
 import { framesOfChain } from '../../backup/chain.ts';
 import type { EncryptedFiles } from '../../backup/encryption.ts';
 import { type File, type Files, reasonOf, StorageError } from '../../backup/files.ts';
@@ -19,6 +15,14 @@ import {
   listForName,
   ownerOf,
 } from '../../backup/saved.ts';
+import {
+  type Jurisdiction,
+  jurisdictionNames,
+  jurisdictionOf,
+} from '../../common/placement/jurisdiction.ts';
+import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
+import type { Admin } from '../../common/responses/admin.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { readDeployment, startOf } from '../../control/backups/deployment.ts';
 import {
   type BackupStatus,

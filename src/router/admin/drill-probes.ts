@@ -1,7 +1,8 @@
 /** The drill's actions that make several calls in one request, to find the platform's limits and delays. */
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { type DrillResult, tenAtOnce } from '../../common/protocol/drill.ts';
+
 import type { Files } from '../../backup/files.ts';
+import { type DrillResult, tenAtOnce } from '../../common/protocol/drill.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 
 /** These are above the documented limits: 32 invocations, and 10,000 subrequests on the paid plan. */
 const [bindingCalls, subrequestsMax] = [40, 10_100];

@@ -1,8 +1,8 @@
 /** The handlers of /admin/drills, which `quorate check --drill` uses. They accept only scratch tenants. */
 
 import * as v from 'valibot';
+import { folderOf } from '../../backup/saved.ts';
 import { nodeList } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
 import {
   type DrillAction,
   type DrillResult,
@@ -11,8 +11,8 @@ import {
   type Scratch,
 } from '../../common/protocol/drill.ts';
 import { memberPaths, tenantPattern, tenantRule } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
-import { folderOf } from '../../backup/saved.ts';
 import type { TenantRef } from '../../control/backups/save.ts';
 import { destinationFor } from '../../control/backups/storage.ts';
 import { withOwnDeadline } from '../../control/jobs/budget.ts';

@@ -5,9 +5,9 @@
 
 import { nodeList } from '../../common/cluster/node-list.ts';
 import { pingAllNodes } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import { tenantStates } from '../../common/responses/tenant.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
 import { registryAttention } from '../../control/registry-attention.ts';
 import { readAnyRecord } from '../../control/rows/implicit.ts';

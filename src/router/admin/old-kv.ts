@@ -1,7 +1,7 @@
 /** Lets `quorate move-kv` read the Workers KV namespace that is being moved. Nothing writes to it. */
 import * as v from 'valibot';
-import { configOf } from '../../common/settings/config.ts';
 import { parseDestination, readCapped } from '../../common/keys/kv-move.ts';
+import { configOf } from '../../common/settings/config.ts';
 import type { RouterEnv } from '../env.ts';
 import { type Call, json } from '../routing/call.ts';
 import { Refusal } from '../routing/problems.ts';

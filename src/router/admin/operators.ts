@@ -6,8 +6,6 @@
 
 import { create, fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { AuthWhoIsSchema } from '../../common/gen/member_pb.js';
 import {
   type ApiToken,
@@ -17,6 +15,8 @@ import {
 } from '../../common/gen/tenant_pb.js';
 import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import { operatorScopes } from '../../common/responses/admin.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { type ControlContext, RegistryError, registryExists } from '../../control/registry.ts';
 import { anonymous, operator } from '../../group/credentials.ts';

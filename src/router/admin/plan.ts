@@ -1,8 +1,8 @@
 /** POST /admin/plan: a dry run of PUT and PATCH requests for tenants, with the checks of the real requests. */
 
 import * as v from 'valibot';
-import { configOf } from '../../common/settings/config.ts';
 import type { Admin } from '../../common/responses/admin.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { planItemsMax, tenantPatch } from '../../common/settings/tenant-settings.ts';
 import { InvalidRow } from '../../control/parse-row.ts';
 import { type Row, tenantKey } from '../../control/registry.ts';

@@ -7,13 +7,18 @@
  */
 
 import * as v from 'valibot';
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { haveNodesChanged } from '../../common/cluster/node-list.ts';
-import { configOf } from '../../common/settings/config.ts';
-import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
-import { defaultTenant, systemTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
-import { spelled } from '../../common/settings/variable-names.ts';
 import { ownerOf } from '../../backup/saved.ts';
+import { haveNodesChanged } from '../../common/cluster/node-list.ts';
+import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
+import {
+  defaultTenant,
+  systemTenant,
+  type TenantId,
+  tenantPattern,
+} from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { originOfId } from '../../control/erasure/customer.ts';
 import { readRow } from '../../control/registry.ts';
 import { hasData } from '../../control/restore/vacate.ts';

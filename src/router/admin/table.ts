@@ -1,12 +1,12 @@
 /** The route table of /admin, in the same format as that of /v1 (rest/table.ts). */
 
 import * as v from 'valibot';
-import { configOf } from '../../common/settings/config.ts';
 import { drillAction, drillResult, scratchSchema } from '../../common/protocol/drill.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import { adminSchemas } from '../../common/responses/admin.ts';
 import { tenantSchema } from '../../common/responses/tenant.ts';
 import { responseSchemas } from '../../common/responses/v1.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { tenantPatch } from '../../common/settings/tenant-settings.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { compareClock } from '../../control/agreed-time.ts';

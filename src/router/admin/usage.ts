@@ -3,12 +3,12 @@
  * contacted.
  */
 
-import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { usageDaysMax } from '../../common/protocol/limits.ts';
 import { type Admin, dailyUsage } from '../../common/responses/admin.ts';
-import { dayMs, parsePointInTime } from '../../common/util/parse-time.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { dayMs, parsePointInTime } from '../../common/util/parse-time.ts';
 import { type InvalidRow, parseEach } from '../../control/parse-row.ts';
 import { keyAfter, prefixEnd, type Row, readRows } from '../../control/registry.ts';
 import { parseUsageHistory, usedKey } from '../../control/rows/used.ts';

@@ -6,8 +6,8 @@ import {
   type Subject,
 } from '../../common/auth/client-certificate.ts';
 import { IdentitySchema, TokenScope } from '../../common/gen/tenant_pb.js';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { systemTenant, tenantPattern, tenantRule } from '../../common/protocol/member.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { logThrottle } from '../../common/util/log-throttle.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import {

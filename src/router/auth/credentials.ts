@@ -6,10 +6,10 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { userIn } from '../../common/auth/client-certificate.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { type TokenClaims, TokenClaimsSchema } from '../../common/gen/auth_records_pb.js';
 import type { Identity } from '../../common/gen/tenant_pb.js';
 import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { anonymous, type Credentials, operator } from '../../group/credentials.ts';
 import type { RouterEnv } from '../env.ts';

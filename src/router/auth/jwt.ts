@@ -12,10 +12,10 @@ import {
   jwtVerify,
 } from 'jose';
 import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
-import { RecentMap } from '../../common/util/recent-map.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { RecentMap } from '../../common/util/recent-map.ts';
 import { RegistryError } from '../../control/registry.ts';
 import type { RouterEnv } from '../env.ts';
 import { requestUrl } from '../http/target.ts';

@@ -7,10 +7,10 @@
 
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
 import { sleep, steadyMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
-import { abortAfter } from '../../common/util/abort-after.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { abortAfter } from '../../common/util/abort-after.ts';
 import { commit, RegistryError, readRow } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { refused } from '../../group/result.ts';

@@ -16,11 +16,11 @@
  */
 
 import { base64Decode, base64Encode } from '@bufbuild/protobuf/wire';
-import { dateMs, sleep, steadyMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
 import type { SealedClaims } from '../../common/gen/tenant_pb.js';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { dateMs, sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { hasNearbyRegistry, readNearbyRows } from '../../control/nearby.ts';
 import {
   type ControlContext,

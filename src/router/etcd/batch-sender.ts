@@ -6,8 +6,9 @@
  * sent only when there is memory for it. A write reserves its largest possible response, because it
  * cannot be repeated. A read reserves memory only after its response has turned out to be large.
  */
-import { maxRequestBytes, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
+
 import { Share } from '../../common/memory/share.ts';
+import { maxRequestBytes, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { smallResponseBytes } from '../../common/wire/response-size.ts';
 import { CallBatch } from '../../group/call-batch.ts';
 import { remainingMs } from '../../group/deadline.ts';

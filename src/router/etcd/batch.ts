@@ -4,11 +4,11 @@
  * alone. The response streams the results as the calls complete.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { GrpcCode } from '../../common/protocol/errors.ts';
 import { rpcAt } from '../../common/etcd/rpcs.ts';
 import { BatchRequestSchema } from '../../common/gen/batch_pb.js';
+import { GrpcCode } from '../../common/protocol/errors.ts';
 import { isDefaultId, type TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   type CallFields,
   decodeCalls,

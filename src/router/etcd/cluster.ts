@@ -11,7 +11,6 @@ import {
   fromBinary,
   type MessageShape,
 } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { nodeList, nodeOf } from '../../common/cluster/node-list.ts';
 import { clientUrlOf } from '../../common/cluster/nodes.ts';
 import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../common/etcd/peer-urls.ts';
@@ -19,6 +18,7 @@ import { Cluster as ClusterService, type Member } from '../../common/gen/cluster
 import { type Cluster, ClusterSchema } from '../../common/gen/member_pb.js';
 import { maxRequestBytes } from '../../common/protocol/limits.ts';
 import { isDefaultId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { joiningNodes } from '../../control/nodes/health.ts';
 import { sendClusterRequest } from '../../control/nodes/member-calls.ts';
 import { type Deadline, isExpired } from '../../group/deadline.ts';

@@ -1,6 +1,5 @@
 /** /v3/election: etcd's Election service. A blocked call waits in the Worker, on a watch. */
 
-import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   Election,
@@ -8,6 +7,7 @@ import {
   LeaderRequestSchema,
   LeaderResponseSchema,
 } from '../../common/gen/v3election_pb.js';
+import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { bytesEqual } from '../../common/util/bytes.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { keepAliveAfterMs, streamResponse } from '../http/response-stream.ts';

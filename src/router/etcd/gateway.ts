@@ -3,13 +3,14 @@
  * and responds in the client's format. Bodies, codes, messages and headers match recordings of etcd
  * 3.7.
  */
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+
 import { slotsHere } from '../../common/cluster/node-list.ts';
-import { GrpcCode } from '../../common/protocol/errors.ts';
 import { type Methods, type Rpc, rpcAt } from '../../common/etcd/rpcs.ts';
 import { Time } from '../../common/gen/calls_pb.js';
+import { GrpcCode } from '../../common/protocol/errors.ts';
 import { maxMessageBytes } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { checkForDeletion } from '../../control/tenants/names.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { servedByHeader } from '../../group/call.ts';

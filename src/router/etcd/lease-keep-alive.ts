@@ -5,14 +5,14 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { type EtcdErrorName, isEtcdErrorName } from '../../common/protocol/errors.ts';
 import { LeaseKeepAliveRepliesSchema, LeaseKeepAliveSchema } from '../../common/gen/member_pb.js';
 import {
   LeaseKeepAliveRequestSchema,
   type LeaseKeepAliveResponse,
   LeaseKeepAliveResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import { type EtcdErrorName, isEtcdErrorName } from '../../common/protocol/errors.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { sendToGroup } from '../../group/send.ts';

@@ -8,8 +8,8 @@ import type {
   MessageInitShape,
   MessageShape,
 } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { etcdErrors, GrpcCode } from '../../common/protocol/errors.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { parseGrpcTimeout } from '../../group/deadline.ts';
 import { type Caller, RequestFailed, WaitOver } from '../locks/caller.ts';
 import { gatewayError, namedError } from './errors.ts';

@@ -7,8 +7,6 @@
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { type EtcdErrorName, GrpcCode } from '../../common/protocol/errors.ts';
 import {
   RangeRequest_SortOrder as Order,
   type RangeRequest,
@@ -16,8 +14,15 @@ import {
   RangeResponseSchema,
   RangeStreamResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import { type EtcdErrorName, GrpcCode } from '../../common/protocol/errors.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { joinBytes } from '../../common/util/bytes.ts';
-import { isPageable, type PageSizes, pagesOf, type RangePage } from '../../common/wire/range-pages.ts';
+import {
+  isPageable,
+  type PageSizes,
+  pagesOf,
+  type RangePage,
+} from '../../common/wire/range-pages.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import { prepareRange } from '../../group/prepare.ts';

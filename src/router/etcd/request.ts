@@ -4,10 +4,10 @@
  */
 
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import { GrpcCode } from '../../common/protocol/errors.ts';
 import { maxMessageBytes, maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import type { Credentials } from '../../group/credentials.ts';
 import { type Deadline, parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';

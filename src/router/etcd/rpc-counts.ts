@@ -2,11 +2,12 @@
  * The counters behind `grpc_server_*`: the `/v3` calls that this isolate has served, by tenant.
  * Each tenant needs a few hundred numbers, so only the most recently used tenants are kept.
  */
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { GrpcCode, nameOfCode } from '../../common/protocol/errors.ts';
+
 import type { Rpc } from '../../common/etcd/rpcs.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
+import { GrpcCode, nameOfCode } from '../../common/protocol/errors.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { endOf } from '../http/stream-ends.ts';
 import { codeOf } from './errors.ts';

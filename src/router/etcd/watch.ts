@@ -4,11 +4,11 @@
  * response to the first request. A GET with an upgrade opens a WebSocket (watch-socket.ts).
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { GrpcCode } from '../../common/protocol/errors.ts';
 import { type WatchRequest, WatchRequestSchema } from '../../common/gen/rpc_pb.js';
+import { GrpcCode } from '../../common/protocol/errors.ts';
 import { timerMaxMs } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { type Deadline, parseGrpcTimeout, remainingMs } from '../../group/deadline.ts';
 import { WatchSession } from '../../group/watch/session.ts';

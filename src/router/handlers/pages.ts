@@ -1,5 +1,5 @@
-import { configOf } from '../../common/settings/config.ts';
 import { tenantPattern } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { countRequest } from '../../group/counters.ts';
 import type { RequestContext } from '../admission.ts';
 import { isBrowser, type PageName, redirectToPage, servePage } from '../console.ts';

@@ -1,5 +1,5 @@
-import { configOf } from '../../common/settings/config.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { warnOfLostData } from '../../control/backups/round.ts';
 import { cachedIdOf, checkForDeletion } from '../../control/tenants/names.ts';
 import { anonymous, type Credentials } from '../../group/credentials.ts';

@@ -7,8 +7,8 @@
  * disconnected.
  */
 
-import { dateMs, sleep } from '../../common/runtime/clock.ts';
 import { maxMessageBytes } from '../../common/protocol/limits.ts';
+import { dateMs, sleep } from '../../common/runtime/clock.ts';
 import type { RequestRuntime } from '../env.ts';
 import { BoundedSocket } from './web-socket.ts';
 

@@ -5,10 +5,10 @@
  */
 
 import { type DescMessage, fromBinary, type MessageShape } from '@bufbuild/protobuf';
-import { sleep, steadyDelay, steadyMs } from '../../common/runtime/clock.ts';
 import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { defaultRequestTimeoutMs, timerMaxMs } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { sleep, steadyDelay, steadyMs } from '../../common/runtime/clock.ts';
 import type { Credentials } from '../../group/credentials.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import type { PreparedRequest } from '../../group/prepare.ts';

@@ -8,8 +8,6 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { sleep } from '../../common/runtime/clock.ts';
-import { isEtcdErrorName } from '../../common/protocol/errors.ts';
 import { checkTxn } from '../../common/etcd/checks.ts';
 import { LeaseKeepAliveRepliesSchema } from '../../common/gen/member_pb.js';
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
@@ -24,6 +22,8 @@ import {
   type TxnResponse,
   TxnResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import { isEtcdErrorName } from '../../common/protocol/errors.ts';
+import { sleep } from '../../common/runtime/clock.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { prepareRange, prepareRead, prepareWrite } from '../../group/prepare.ts';
 import type { WatchSession } from '../../group/watch/session.ts';

@@ -4,12 +4,12 @@
  */
 
 import { tokensInUse } from '../../common/auth/expiring-tokens.ts';
-import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import type { RegistryHealth } from '../../common/reports/registry-health.ts';
 import type { TenantUsage } from '../../common/reports/usage.ts';
+import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { roundDueMs } from '../../control/backups/round.ts';
 import {
   type BackupStatus,

@@ -6,10 +6,10 @@
  * node.
  */
 
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
 import { isDefaultId, type TenantId, withMetrics } from '../../common/protocol/member.ts';
 import { attentionReasons } from '../../common/responses/tenant.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { readRegistryHealth, registryReasonsOf } from '../../control/registry-attention.ts';
 import { surveyNearRegistry } from '../../control/survey/remote.ts';

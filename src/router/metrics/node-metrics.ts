@@ -11,8 +11,8 @@ import {
 import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
 import { nodeLoad } from '../../common/cluster/node-load.ts';
 import { pingAllNodes } from '../../common/cluster/nodes.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { abortAfter } from '../../common/util/abort-after.ts';
 import { gate } from '../../group/admission/gate.ts';
 import type { KeepAlive } from '../../group/env.ts';

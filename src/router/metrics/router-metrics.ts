@@ -5,8 +5,8 @@
 import { isDiskFull } from '../../common/cluster/disk.ts';
 import { rpcLabels } from '../../common/etcd/rpcs.ts';
 import { etcdSeries } from '../../common/etcd/version.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
 import { memoryBudget } from '../../common/memory/budget.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { spanCounts } from '../../common/tracing/otlp.ts';
 import { counters, requestCounts } from '../../group/counters.ts';
 import { countsOf, durationBounds, type RpcCounts, totalRpcCounts } from '../etcd/rpc-counts.ts';

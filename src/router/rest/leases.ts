@@ -5,7 +5,6 @@
 
 import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { isEtcdErrorName } from '../../common/protocol/errors.ts';
 import { LeasePageSchema } from '../../common/gen/browse_pb.js';
 import { LeaseKeepAliveRepliesSchema } from '../../common/gen/member_pb.js';
 import {
@@ -14,6 +13,7 @@ import {
   LeaseRevokeResponseSchema,
   LeaseTimeToLiveResponseSchema,
 } from '../../common/gen/rpc_pb.js';
+import { isEtcdErrorName } from '../../common/protocol/errors.ts';
 import { leaseIdFrom, randomLeaseId } from '../../group/lease-id.ts';
 import {
   type IdempotencyMark,

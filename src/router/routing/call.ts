@@ -5,7 +5,6 @@
  */
 
 import { create, type DescMessage, fromBinary, type MessageShape } from '@bufbuild/protobuf';
-import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   AuthCallerSchema,
   AuthWhoIsSchema,
@@ -14,6 +13,7 @@ import {
 } from '../../common/gen/member_pb.js';
 import type { ResponseHeader } from '../../common/gen/rpc_pb.js';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
 import { parseTraceparent } from '../../common/tracing/spans.ts';
 import { servedByHeader } from '../../group/call.ts';
 import type { Credentials } from '../../group/credentials.ts';

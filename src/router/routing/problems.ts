@@ -2,7 +2,12 @@
  * The problem documents (RFC 9457) of /v1 and /admin: the status and retryability of each code, and
  * the mapping from store errors to codes. No other file maps errors for these APIs.
  */
-import { beingCreated, type EtcdErrorName, etcdErrors, heldByResponses } from '../../common/protocol/errors.ts';
+import {
+  beingCreated,
+  type EtcdErrorName,
+  etcdErrors,
+  heldByResponses,
+} from '../../common/protocol/errors.ts';
 import type { TenantProblem } from '../../control/tenants/errors.ts';
 import { rateHeaders } from '../../group/rate.ts';
 import { textResponse } from '../http/in-memory.ts';

@@ -1,9 +1,9 @@
 /** Serves a request from a route table, and converts errors into problem documents. */
 
-import { warnOnce } from '../../common/settings/config.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
-import { spelled } from '../../common/settings/variable-names.ts';
 import { StorageError } from '../../backup/files.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { warnOnce } from '../../common/settings/config.ts';
+import { spelled } from '../../common/settings/variable-names.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { SourceError, TenantError } from '../../control/tenants/errors.ts';
 import { withClient } from '../auth/client-address.ts';

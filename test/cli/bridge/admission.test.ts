@@ -3,8 +3,8 @@ import { EventEmitter, once } from 'node:events';
 import { connect, createServer, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import * as frames from '../../../src/common/wire/frames.ts';
 import { AdmissionControl } from '../../../cli/bridge/grpc/admission.ts';
+import * as frames from '../../../src/common/wire/frames.ts';
 
 const codes = { internal: 2, refused: 7, calm: 11 };
 const range = '/etcdserverpb.KV/Range';

@@ -6,13 +6,13 @@ import { EventEmitter } from 'node:events';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import type { WebSocket } from 'ws';
+import { outcomeUnknown } from '../../../cli/bridge/common/status.ts';
+import { UpstreamBatchSocket } from '../../../cli/bridge/upstream/batch-socket.ts';
 import {
   BatchAnswersSchema,
   BatchedCallSchema,
   BatchRequestSchema,
 } from '../../../src/common/gen/batch_pb.js';
-import { outcomeUnknown } from '../../../cli/bridge/common/status.ts';
-import { UpstreamBatchSocket } from '../../../cli/bridge/upstream/batch-socket.ts';
 
 class FakeSocket extends EventEmitter {
   readonly OPEN = 1;

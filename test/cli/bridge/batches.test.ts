@@ -3,7 +3,10 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { GrpcCode } from '../../../src/common/protocol/errors.ts';
+import type { CallContext } from '../../../cli/bridge/common/call-context.ts';
+import { CallFailed, outcomeUnknown } from '../../../cli/bridge/common/status.ts';
+import { UpstreamBatches } from '../../../cli/bridge/upstream/batches.ts';
+import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
 import {
   type BatchAnswer,
   BatchAnswerSchema,
@@ -11,10 +14,7 @@ import {
   BatchRequestSchema,
 } from '../../../src/common/gen/batch_pb.js';
 import { PutRequestSchema } from '../../../src/common/gen/rpc_pb.js';
-import type { CallContext } from '../../../cli/bridge/common/call-context.ts';
-import { CallFailed, outcomeUnknown } from '../../../cli/bridge/common/status.ts';
-import { UpstreamBatches } from '../../../cli/bridge/upstream/batches.ts';
-import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
+import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import { testCallContext } from '../../support/call-context.ts';
 
 const request = toBinary(PutRequestSchema, create(PutRequestSchema, { key: new Uint8Array([97]) }));

@@ -2,10 +2,10 @@
 import { once } from 'node:events';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { expect, it } from 'vitest';
-import { KV } from '../../../src/common/gen/rpc_pb.js';
-import { frame } from '../../../src/common/wire/frames.ts';
 import { contextOf } from '../../../cli/bridge/common/call-context.ts';
 import { definitionOf } from '../../../cli/bridge/grpc/server.ts';
+import { KV } from '../../../src/common/gen/rpc_pb.js';
+import { frame } from '../../../src/common/wire/frames.ts';
 import { openSession, openStream, resultOf } from '../../support/raw-grpc.ts';
 
 it("a call's signal aborts when the client has read the response, not when it is sent", async () => {

@@ -3,11 +3,11 @@ import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { afterEach, expect, it, vi } from 'vitest';
-import { SnapshotResponseSchema } from '../../../src/common/gen/maintenance_pb.js';
 import { noLeader } from '../../../cli/bridge/common/status.ts';
 import { EtcdSnapshots } from '../../../cli/bridge/handlers/etcd-snapshots.ts';
 import { readOptions } from '../../../cli/bridge/options.ts';
 import { quorateFileOf } from '../../../cli/etcd-file/to-quorate.ts';
+import { SnapshotResponseSchema } from '../../../src/common/gen/maintenance_pb.js';
 import { openBytes } from '../etcd-file/support.ts';
 
 afterEach(() => vi.useRealTimers());

@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { WebSocketServer } from 'ws';
+import { relayFramed } from '../../../cli/bridge/http/framed-relay.ts';
+import { Connections } from '../../../cli/bridge/listener/connections.ts';
+import { unlimitedFiles as files } from '../../../cli/serving/open-files.ts';
 import {
   decodeFrame,
   encodeFrame,
   type ToRelay,
   type ToRouter,
 } from '../../../src/common/wire/relay-frames.ts';
-import { relayFramed } from '../../../cli/bridge/http/framed-relay.ts';
-import { Connections } from '../../../cli/bridge/listener/connections.ts';
-import { unlimitedFiles as files } from '../../../cli/serving/open-files.ts';
 import { rawRequest } from '../../support/raw-exchanges.ts';
 import { openSocket } from '../../support/raw-grpc.ts';
 

@@ -3,10 +3,10 @@ import { EventEmitter } from 'node:events';
 import { fromBinary } from '@bufbuild/protobuf';
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { HealthCheckResponseSchema } from '../../../src/common/gen/health_pb.js';
 import { Streams } from '../../../cli/bridge/grpc/streams.ts';
 import { watchHealth } from '../../../cli/bridge/handlers/health.ts';
 import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
+import { HealthCheckResponseSchema } from '../../../src/common/gen/health_pb.js';
 
 class Call extends EventEmitter {
   readonly request = new Uint8Array();

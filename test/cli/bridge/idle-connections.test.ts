@@ -5,11 +5,11 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
 import { agentsFor, forward } from '../../../cli/bridge/http/relay.ts';
 import { Endpoint } from '../../../cli/bridge/upstream/endpoint.ts';
 import type { Target } from '../../../cli/bridge/upstream/types.ts';
 import { type FileUse, OpenFiles } from '../../../cli/serving/open-files.ts';
+import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
 
 const burstSize = 50;
 

@@ -7,14 +7,14 @@ import { Duplex, Readable } from 'node:stream';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js';
 import { describe, expect, it } from 'vitest';
-import { type EtcdErrorName, etcdErrors } from '../../../src/common/protocol/errors.ts';
-import { LeaseKeepAliveRequestSchema } from '../../../src/common/gen/rpc_pb.js';
 import type { CallContext } from '../../../cli/bridge/common/call-context.ts';
 import { CallFailed } from '../../../cli/bridge/common/status.ts';
 import { Streams } from '../../../cli/bridge/grpc/streams.ts';
 import { keepAliveHandler } from '../../../cli/bridge/handlers/keep-alives.ts';
 import { framesOf } from '../../../cli/bridge/upstream/bodies.ts';
 import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
+import { LeaseKeepAliveRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import { type EtcdErrorName, etcdErrors } from '../../../src/common/protocol/errors.ts';
 import { streamError } from '../../../src/router/etcd/errors.ts';
 import { oneTarget } from '../../support/stub-service.ts';
 

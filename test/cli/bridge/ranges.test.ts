@@ -4,7 +4,9 @@
  */
 import { create, fromBinary, toBinary, toJson } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { type EtcdErrorName, etcdErrors } from '../../../src/common/protocol/errors.ts';
+import { CallFailed } from '../../../cli/bridge/common/status.ts';
+import { type ChunkedResponse, Ranges } from '../../../cli/bridge/handlers/ranges.ts';
+import { ResponseLimiter } from '../../../cli/bridge/handlers/response-limiter.ts';
 import {
   RangeRequest_SortOrder as Order,
   type RangeRequest,
@@ -13,10 +15,8 @@ import {
   RangeResponseSchema,
   RangeRequest_SortTarget as Target,
 } from '../../../src/common/gen/rpc_pb.js';
+import { type EtcdErrorName, etcdErrors } from '../../../src/common/protocol/errors.ts';
 import { joinBytes } from '../../../src/common/util/bytes.ts';
-import { CallFailed } from '../../../cli/bridge/common/status.ts';
-import { type ChunkedResponse, Ranges } from '../../../cli/bridge/handlers/ranges.ts';
-import { ResponseLimiter } from '../../../cli/bridge/handlers/response-limiter.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, zero } from '../../kv/support.ts';
 import { testCallContext } from '../../support/call-context.ts';

@@ -8,7 +8,13 @@ import { AdmissionControl } from '../../../cli/bridge/grpc/admission.ts';
 import { cancellationLimits, watchSessions } from '../../../cli/bridge/grpc/sessions.ts';
 import { preface } from '../../../cli/bridge/listener/authority.ts';
 import { Connections } from '../../../cli/bridge/listener/connections.ts';
-import { clientPreface, flags, grpcHeaders, http2Frame, uint32 } from '../../support/http2-frames.ts';
+import {
+  clientPreface,
+  flags,
+  grpcHeaders,
+  http2Frame,
+  uint32,
+} from '../../support/http2-frames.ts';
 import { openSession, openSocket, openStream, rawCall, resultOf } from '../../support/raw-grpc.ts';
 
 /** The stream limit per connection. */

@@ -7,6 +7,9 @@ import { Duplex, Writable } from 'node:stream';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { Streams } from '../../../cli/bridge/grpc/streams.ts';
+import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
+import { watchHandler } from '../../../cli/bridge/watches/watches.ts';
 import {
   type WatchCreateRequestSchema,
   WatchRequestSchema,
@@ -15,9 +18,6 @@ import {
 } from '../../../src/common/gen/rpc_pb.js';
 import { WatchAskSchema } from '../../../src/common/gen/watch_pb.js';
 import { sharedWatch } from '../../../src/common/wire/watch-protocols.ts';
-import { Streams } from '../../../cli/bridge/grpc/streams.ts';
-import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
-import { watchHandler } from '../../../cli/bridge/watches/watches.ts';
 import { bytes, Machine, set, text } from '../../kv/support.ts';
 import { FakeSocket, TestHub } from '../../sim/watch/hub-client.ts';
 

@@ -2,8 +2,8 @@
 import { type ClientHttp2Session, constants } from 'node:http2';
 import { gzipSync } from 'node:zlib';
 import { afterEach, expect, it, vi } from 'vitest';
-import { frame } from '../../../src/common/wire/frames.ts';
 import type { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
+import { frame } from '../../../src/common/wire/frames.ts';
 import { startInProcessBridge } from '../../support/in-process-bridge.ts';
 import { openSession, openStream, resultOf } from '../../support/raw-grpc.ts';
 

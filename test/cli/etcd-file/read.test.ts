@@ -2,12 +2,12 @@
 import { appendFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { maxRequestBytes } from '../../../src/common/protocol/limits.ts';
-import { BadSnapshot } from '../../../src/backup/format.ts';
 import { header, meta, metaChecksum, pageKinds } from '../../../cli/etcd-file/bolt-format.ts';
 import { openScratchFile } from '../../../cli/etcd-file/files.ts';
 import { changesPerRevisionMax, EtcdSnapshot } from '../../../cli/etcd-file/read.ts';
 import { quorateFileOf } from '../../../cli/etcd-file/to-quorate.ts';
+import { BadSnapshot } from '../../../src/backup/format.ts';
+import { maxRequestBytes } from '../../../src/common/protocol/limits.ts';
 import { Random } from '../../support/random.ts';
 import {
   type Buckets,

@@ -5,13 +5,13 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { UserRecordSchema } from '../../../src/common/gen/auth_records_pb.js';
-import { KeyValueSchema } from '../../../src/common/gen/mvcc_pb.js';
-import { SnapshotChunkSchema } from '../../../src/common/gen/snapshot_pb.js';
-import { fileOf } from '../../../src/backup/chain.ts';
 import { etcdFileOf, passwordWarningOf } from '../../../cli/etcd-file/from-quorate.ts';
 import { changesPerRevisionMax, revisionMax } from '../../../cli/etcd-file/read.ts';
 import { recordKinds } from '../../../cli/etcd-file/schema.ts';
+import { fileOf } from '../../../src/backup/chain.ts';
+import { UserRecordSchema } from '../../../src/common/gen/auth_records_pb.js';
+import { KeyValueSchema } from '../../../src/common/gen/mvcc_pb.js';
+import { SnapshotChunkSchema } from '../../../src/common/gen/snapshot_pb.js';
 import { maxRevision } from '../../../src/kv/common/position.ts';
 import { authRulesVersion, migrationRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { kinds } from '../../../src/kv/state/records.ts';

@@ -3,10 +3,6 @@ import { createHash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { EtcdLeaseSchema, EtcdRoleSchema, EtcdUserSchema } from '../../../src/common/gen/etcd_file_pb.js';
-import { KeyValueSchema } from '../../../src/common/gen/mvcc_pb.js';
-import { fileOf } from '../../../src/backup/chain.ts';
-import { framesOf } from '../../../src/backup/format.ts';
 import type { Entry } from '../../../cli/etcd-file/bolt-format.ts';
 import { BoltReader } from '../../../cli/etcd-file/bolt-reader.ts';
 import { BoltWriter } from '../../../cli/etcd-file/bolt-writer.ts';
@@ -15,6 +11,14 @@ import { etcdFileOf, type Options } from '../../../cli/etcd-file/from-quorate.ts
 import { EtcdSnapshot } from '../../../cli/etcd-file/read.ts';
 import { encodeRowKey } from '../../../cli/etcd-file/schema.ts';
 import { quorateFileOf } from '../../../cli/etcd-file/to-quorate.ts';
+import { fileOf } from '../../../src/backup/chain.ts';
+import { framesOf } from '../../../src/backup/format.ts';
+import {
+  EtcdLeaseSchema,
+  EtcdRoleSchema,
+  EtcdUserSchema,
+} from '../../../src/common/gen/etcd_file_pb.js';
+import { KeyValueSchema } from '../../../src/common/gen/mvcc_pb.js';
 import { currentRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { installable } from '../../../src/kv/snapshot/format.ts';
 import { Machine } from '../../kv/support.ts';

@@ -4,11 +4,16 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { type MeasuredNode, parsePs, processMetrics } from '../../../cli/serving/process-metrics.ts';
+import {
+  type MeasuredNode,
+  parsePs,
+  processMetrics,
+} from '../../../cli/serving/process-metrics.ts';
 import { readMetrics, sampleValue } from '../../support/prometheus.ts';
 import { issue } from '../../support/x509.ts';
 
-const fileOf = (name: string) => join(import.meta.dirname, '..', '..', 'support', 'certs', `${name}.pem`);
+const fileOf = (name: string) =>
+  join(import.meta.dirname, '..', '..', 'support', 'certs', `${name}.pem`);
 const expiryOf = (name: string) =>
   Date.parse(new X509Certificate(readFileSync(fileOf(name))).validTo) / 1_000;
 

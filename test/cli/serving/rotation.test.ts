@@ -1,10 +1,10 @@
 // @module-tag long
 /** Runs the renewal of certificates on simulated nodes, in virtual time. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { sleep } from '../../../src/common/runtime/clock.ts';
 import type { Certificates } from '../../../cli/serving/certificates.ts';
 import { Rotation } from '../../../cli/serving/rotation.ts';
 import { tlsPolicyOf } from '../../../cli/serving/tls-policy.ts';
+import { sleep } from '../../../src/common/runtime/clock.ts';
 import { type Issued, issue } from '../../support/x509.ts';
 
 const issuers = new Map<string, string>();

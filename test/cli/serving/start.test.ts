@@ -13,12 +13,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import koffi, { type LibraryHandle } from 'koffi';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { settingsFromEnvironment } from '../../../cli/settings.ts';
 import { isOn, keyIn } from '../../../cli/serving/certificates.ts';
 import { lockData } from '../../../cli/serving/data-lock.ts';
 import { refuseForeignData } from '../../../cli/serving/foreign-data.ts';
 import { ensurePrivateDirectory } from '../../../cli/serving/private-directory.ts';
 import { notifyReady } from '../../../cli/serving/service-manager.ts';
+import { settingsFromEnvironment } from '../../../cli/settings.ts';
 
 let directory: string;
 

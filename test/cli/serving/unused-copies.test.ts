@@ -6,9 +6,9 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { tenantsPath } from '../../../src/common/cluster/nodes.ts';
 import { databaseOf, databasesDirectory, objectIdOf } from '../../../cli/serving/database-files.ts';
 import { deleteUnusedCopies } from '../../../cli/serving/unused-copies.ts';
+import { tenantsPath } from '../../../src/common/cluster/nodes.ts';
 
 it.each([
   ['purged', false],

@@ -5,7 +5,13 @@ import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { nodeOptionsOf } from '../../../cli/cluster-flags.ts';
 import { refuseUnusableCertificates } from '../../../cli/serving/workerd-trial.ts';
-import { forLoopback, type Issued, isAuthority, issue, onlyForServers } from '../../support/x509.ts';
+import {
+  forLoopback,
+  type Issued,
+  isAuthority,
+  issue,
+  onlyForServers,
+} from '../../support/x509.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-files-'));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -1,11 +1,6 @@
 /** Transactions under expiry, compaction, restores and lost responses, with real groups in virtual time. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import {
-  type Client,
-  type ClientEvent,
-  connect,
-  type Transaction,
-} from '../../../client/index.ts';
+import { type Client, type ClientEvent, connect, type Transaction } from '../../../client/index.ts';
 import { Fleet } from '../../sim/fleet.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 

@@ -1,8 +1,9 @@
 /** The programs of binding.test.ts. They run in workerd. */
-import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
+
 import { connectAdmin } from '../../../client/entries/admin.ts';
-import { KV } from '../../../src/entrypoints/kv.ts';
+import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
 import { openStore } from '../../../src/embed/open-store.ts';
+import { KV } from '../../../src/entrypoints/kv.ts';
 import { type Caller, env } from '../../support/callers/worker.ts';
 
 export const turnOnLocalReads = () =>

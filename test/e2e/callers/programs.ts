@@ -1,15 +1,15 @@
 /** The programs of callers.test.ts. They run in workerd. */
 
-import { defaultTenant, memberPaths } from '../../../src/common/protocol/member.ts';
 import { quorateStorage } from '../../../client/entries/better-auth.ts';
 import { quorateStore } from '../../../client/entries/hono-rate-limiter.ts';
 import { quorateProvider } from '../../../client/entries/openfeature.ts';
 import { fixedWindow, rateLimiter } from '../../../client/entries/rate-limit.ts';
 import { quorateDriver } from '../../../client/entries/unstorage.ts';
 import { type Client, connect } from '../../../client/index.ts';
+import { defaultTenant, memberPaths } from '../../../src/common/protocol/member.ts';
+import { openStore } from '../../../src/embed/open-store.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { memberStub } from '../../../src/group/post.ts';
-import { openStore } from '../../../src/embed/open-store.ts';
 import { type Caller, call, env, reset, until } from '../../support/callers/worker.ts';
 
 const traces: Record<string, string[]> = {};

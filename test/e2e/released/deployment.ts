@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Admin } from '../../../src/common/responses/admin.ts';
 import type { KvNamespace } from '../../../client/entries/kv.ts';
 import type * as RateLimit from '../../../client/entries/rate-limit.ts';
 import type { LockHandle } from '../../../client/index.ts';
+import type { Admin } from '../../../src/common/responses/admin.ts';
 
 /** The format of the `deployment-*.json` fixtures, which make-deployment.ts writes. */
 export interface Deployment {

@@ -47,7 +47,9 @@ const parts: Record<string, () => string | Promise<string>> = {
     bundle("export * from './src/worker.ts'; export { default } from './src/worker.ts';"),
   client: () =>
     bundle(
-      ['index.ts', ...entries].map((path) => `export * from ${specifier(`client/${path}`)};`).join(''),
+      ['index.ts', ...entries]
+        .map((path) => `export * from ${specifier(`client/${path}`)};`)
+        .join(''),
     ),
   cli: () =>
     bundle(`import ${specifier('cli/main.ts')};`, {

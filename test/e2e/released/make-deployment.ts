@@ -14,12 +14,12 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import { sourcePath } from '../../../scripts/source-path.ts';
 import type { Client } from '../../../client/index.ts';
+import { sourcePath } from '../../../scripts/source-path.ts';
 import {
   adapterLimits,
   backupVariables,
@@ -118,8 +118,7 @@ function hasUnsavedTransactions(path: string): boolean {
   return db.prepare(query).get(savedRevision) !== undefined;
 }
 
-const load = (path: string) =>
-  import(pathToFileURL(sourcePath(`${release}`, path)).href);
+const load = (path: string) => import(pathToFileURL(sourcePath(`${release}`, path)).href);
 
 const connectTo = async (tenantUrl: string) =>
   (await load('client/index.ts')).connect(tenantUrl, { token: variables.API_TOKEN });

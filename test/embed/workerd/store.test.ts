@@ -3,9 +3,9 @@
 import { env } from 'cloudflare:workers';
 import type * as v from 'valibot';
 import { beforeEach, expect, expectTypeOf, it, vi } from 'vitest';
-import type { responseSchemas } from '../../../src/common/responses/v1.ts';
 import { connectAdmin } from '../../../client/entries/admin.ts';
 import { connect } from '../../../client/index.ts';
+import type { responseSchemas } from '../../../src/common/responses/v1.ts';
 import type { txnSchema } from '../../../src/router/rest/keys/txn-schema.ts';
 import service, {
   type Counter,

@@ -1,7 +1,11 @@
 /** Helpers that encode auth changes and users' commands. */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { type Permission, Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
-import { type AsSchema, AuthChangeSchema, CommandSchema } from '../../../src/common/gen/command_pb.js';
+import {
+  type AsSchema,
+  AuthChangeSchema,
+  CommandSchema,
+} from '../../../src/common/gen/command_pb.js';
 import { signToken } from '../../../src/kv/state/auth/tokens.ts';
 import { bytes, type Machine } from '../support.ts';
 

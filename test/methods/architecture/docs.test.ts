@@ -54,7 +54,9 @@ describe('the documentation', () => {
   });
 
   it('has every page that a comment refers to', () => {
-    const sources = find('{cli,client,console,src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}');
+    const sources = find(
+      '{cli,client,console,src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}',
+    );
     const broken = sources.flatMap((source) =>
       [...read(source).matchAll(/(?<![\w/])docs\/[\w/-]+\.md\b/g)]
         .filter(([page]) => !existsSync(join(root, page)))

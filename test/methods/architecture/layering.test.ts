@@ -16,7 +16,8 @@ function sources(): string[] {
 describe('the source', () => {
   it('has sources in each core layer', () => {
     const built = new Set(sources().map(layerOf));
-    for (const layer of ['common', 'raft', 'kv', 'node-do', 'router']) expect(built).toContain(`src/${layer}`);
+    for (const layer of ['common', 'raft', 'kv', 'node-do', 'router'])
+      expect(built).toContain(`src/${layer}`);
   });
 
   it('follows the layering, and raft and kv use no clock or randomness', () => {
@@ -55,7 +56,10 @@ describe('the rules themselves', () => {
     ['src/entrypoints/member.ts', `import { x } from '../embed/open-store.ts';`],
     ['src/router/app.ts', `import { z } from 'zod';`],
     ['src/common/protocol/limits.ts', `import { x } from '../kv/sql.ts';`],
-    ['src/common/protocol/limits.ts', `import x from '../../support/server.ts';\nimport '../../../x.ts';`],
+    [
+      'src/common/protocol/limits.ts',
+      `import x from '../../support/server.ts';\nimport '../../../x.ts';`,
+    ],
     ['client/index.ts', `import { problems } from '../src/router/routing/problems.ts';`],
     ['client/index.ts', `import { setTimeout } from 'node:timers/promises';`],
     ['src/index.ts', `import { RaftCore } from './raft/core.ts';`],
@@ -102,7 +106,10 @@ describe('the rules themselves', () => {
       `import { x } from '../common/gen/rpc_pb.js';\nimport { create } from '@bufbuild/protobuf';`,
     ],
     ['src/kv/deep/x.ts', `import { x } from '../sql.ts';`],
-    ['src/node-do/raft-node.ts', `import { DurableObject } from 'cloudflare:workers';\nDate.now();`],
+    [
+      'src/node-do/raft-node.ts',
+      `import { DurableObject } from 'cloudflare:workers';\nDate.now();`,
+    ],
     ['src/router/app.ts', `import { Hono } from 'hono';\nimport { x } from '../common/errors.ts';`],
     [
       'src/index.ts',

@@ -17,7 +17,14 @@ const protobuf = ['@bufbuild/protobuf', '@bufbuild/protobuf/*'];
 const hono = ['hono', 'hono/*', 'valibot', '@valibot/to-json-schema'];
 
 const entry: Layer = {
-  layers: ['src/entrypoints', 'src/embed', 'src/router', 'src/control', 'src/node-do', 'src/common'],
+  layers: [
+    'src/entrypoints',
+    'src/embed',
+    'src/router',
+    'src/control',
+    'src/node-do',
+    'src/common',
+  ],
   packages: ['cloudflare:workers'],
   deterministic: false,
 };
@@ -25,7 +32,11 @@ const entry: Layer = {
 /** The import rules that docs/contribute/architecture.md lists under "Source layout". */
 export const layers: Readonly<Record<string, Layer>> = {
   'src/raft': { layers: [], packages: [], deterministic: true },
-  'src/kv': { layers: ['src/common'], packages: [...protobuf, '@noble/hashes/*'], deterministic: true },
+  'src/kv': {
+    layers: ['src/common'],
+    packages: [...protobuf, '@noble/hashes/*'],
+    deterministic: true,
+  },
   'src/node-do': {
     layers: ['src/raft', 'src/kv', 'src/common'],
     packages: [...protobuf, 'cloudflare:*'],
@@ -50,7 +61,11 @@ export const layers: Readonly<Record<string, Layer>> = {
     deterministic: false,
   },
   // The client of one Raft group.
-  'src/group': { layers: ['src/backup', 'src/watch', 'src/common'], packages: protobuf, deterministic: false },
+  'src/group': {
+    layers: ['src/backup', 'src/watch', 'src/common'],
+    packages: protobuf,
+    deterministic: false,
+  },
   // The watches of one client, in the Worker and in the bridge.
   'src/watch': { layers: ['src/common'], packages: protobuf, deterministic: false },
   'cli/bridge': {
@@ -74,7 +89,16 @@ export const layers: Readonly<Record<string, Layer>> = {
     deterministic: false,
   },
   cli: {
-    layers: ['src/common', 'src/backup', 'cli/etcd-file', 'cli/serving', 'cli/bridge', 'src/node-do', 'client', 'src/common/transfer'],
+    layers: [
+      'src/common',
+      'src/backup',
+      'cli/etcd-file',
+      'cli/serving',
+      'cli/bridge',
+      'src/node-do',
+      'client',
+      'src/common/transfer',
+    ],
     packages: [
       ...protobuf,
       '@grpc/grpc-js',
@@ -102,7 +126,11 @@ export const layers: Readonly<Record<string, Layer>> = {
   // The client library also runs in browsers, so it uses only web APIs.
   client: { layers: [], packages: [], deterministic: false },
   // Imports and exports keys, for the CLI and the console.
-  'src/common/transfer': { layers: ['client', 'src/common'], packages: ['yaml'], deterministic: false },
+  'src/common/transfer': {
+    layers: ['client', 'src/common'],
+    packages: ['yaml'],
+    deterministic: false,
+  },
   // Starts a server for the tests of users' applications.
   'cli/testing': {
     layers: ['client', 'cli/serving', 'src/common'],
@@ -133,7 +161,10 @@ export const layers: Readonly<Record<string, Layer>> = {
 /** Entry points with rules of their own. */
 const entryFiles: Readonly<Record<string, Layer>> = {
   // The entry point for Workers KV applications is a client of the router.
-  'src/entrypoints/kv.ts': { ...entry, layers: ['client', 'src/common/transfer', 'src/router', 'src/common'] },
+  'src/entrypoints/kv.ts': {
+    ...entry,
+    layers: ['client', 'src/common/transfer', 'src/router', 'src/common'],
+  },
   // None of the Durable Object's layers can reach the router.
   'src/entrypoints/member.ts': { ...entry, layers: ['src/control', 'src/node-do', 'src/common'] },
 };

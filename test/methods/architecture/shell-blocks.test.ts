@@ -31,10 +31,13 @@ it.each([
 });
 
 it('every page has only shell blocks that can be pasted', () => {
-  const pages = findFiles(['*.md', '{docs,cli,client,console,src,test,examples,bench,deploy}/**/*.md'], {
-    cwd: '.',
-    exclude: (name) => name.includes('node_modules'),
-  });
+  const pages = findFiles(
+    ['*.md', '{docs,cli,client,console,src,test,examples,bench,deploy}/**/*.md'],
+    {
+      cwd: '.',
+      exclude: (name) => name.includes('node_modules'),
+    },
+  );
   const blocks = pages.flatMap((page) =>
     shellBlocks(readFileSync(page, 'utf8').replace(/```(bash|zsh|shell|console)$/gm, '```sh'))
       .filter((block) => !block.startsWith('#!'))

@@ -1,6 +1,7 @@
 /** Runs one scenario on one build. */
-import { sleep } from '../../../src/common/runtime/clock.ts';
+
 import type { ConnectOptions } from '../../../client/index.ts';
+import { sleep } from '../../../src/common/runtime/clock.ts';
 import type { QuorateEnv } from '../../../src/embed/open-store.ts';
 import type { Build } from './build.ts';
 import { secret, tokensOf } from './credentials.ts';

@@ -2,8 +2,8 @@
 import { Cloud } from '../../../bench/app/cloud.ts';
 import type { EmulatedObject } from '../../../bench/app/object.ts';
 import { EmulatedSql } from '../../../bench/app/storage.ts';
-import { ownBindingsName } from '../../../src/common/settings/config.ts';
 import { plainVariables } from '../../../cli/serving/workerd-config.ts';
+import { ownBindingsName } from '../../../src/common/settings/config.ts';
 import type { QuorateEnv } from '../../../src/embed/open-store.ts';
 import { seedRandomValues } from '../../sim/virtual-crypto.ts';
 import '../../support/fixed-length-stream.ts';

@@ -35,7 +35,10 @@ describe('mutate', () => {
 });
 
 it('each mutant in the catalogue matches the source and a test', { tags: 'long' }, () => {
-  const [code, tests] = [readFiles('{cli,client,console,src}/**/*.ts'), readFiles('test/**/*.test.ts')];
+  const [code, tests] = [
+    readFiles('{cli,client,console,src}/**/*.ts'),
+    readFiles('test/**/*.test.ts'),
+  ];
   expect(mutants.length).toBeGreaterThan(0);
   for (const mutant of mutants) {
     expect.soft(() => mutate(code, mutant), mutant.bug).not.toThrow();

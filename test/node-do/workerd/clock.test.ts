@@ -1,8 +1,8 @@
 /** This test has a file of its own, because every object in the runtime sees the clock that it sets back. */
 import { env, SELF } from 'cloudflare:test';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { ownEnv, withConfig } from '../../../src/common/settings/config.ts';
 import type { MemberStatus } from '../../../src/common/protocol/member.ts';
+import { ownEnv, withConfig } from '../../../src/common/settings/config.ts';
 import { waits } from '../../support/waits.ts';
 
 const base = 'http://quorate/t/set-back';

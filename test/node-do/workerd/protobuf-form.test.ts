@@ -23,7 +23,10 @@ import {
   WatchRequestSchema,
   WatchResponseSchema,
 } from '../../../src/common/gen/rpc_pb.js';
-import { LeaderRequestSchema, LeaderResponseSchema } from '../../../src/common/gen/v3election_pb.js';
+import {
+  LeaderRequestSchema,
+  LeaderResponseSchema,
+} from '../../../src/common/gen/v3election_pb.js';
 import { LockRequestSchema, LockResponseSchema } from '../../../src/common/gen/v3lock_pb.js';
 import { framed, frames } from '../../support/frames.ts';
 import { waits } from '../../support/waits.ts';

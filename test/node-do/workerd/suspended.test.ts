@@ -6,12 +6,12 @@
 import { env, SELF } from 'cloudflare:test';
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import {
   TenantSettings_State as State,
   TenantSettingsSchema,
 } from '../../../src/common/gen/tenant_pb.js';
 import type { TenantId } from '../../../src/common/protocol/member.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import { operator } from '../../../src/group/credentials.ts';
 import { startDeadline } from '../../../src/group/deadline.ts';
 import { prepareTenantChange } from '../../../src/group/prepare.ts';

@@ -5,9 +5,9 @@
 
 import { env, runInDurableObject } from 'cloudflare:test';
 import { describe, expect, it, vi } from 'vitest';
-import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import { maxRequestTimeoutMs } from '../../../src/common/protocol/limits.ts';
 import { memberName, memberPaths } from '../../../src/common/protocol/member.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import { dueKey } from '../../../src/control/jobs/job.ts';
 import { commit, tenantKey } from '../../../src/control/registry.ts';
 import { serializeRecord, type TenantRecord } from '../../../src/control/rows/record.ts';

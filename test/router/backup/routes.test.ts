@@ -4,6 +4,7 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { callBytes, framesOf, SnapshotWriter } from '../../../src/backup/format.ts';
 import {
   BackupOpenedSchema,
   BackupPartSchema,
@@ -13,7 +14,6 @@ import {
   RestoreRequestSchema,
 } from '../../../src/common/gen/backup_pb.js';
 import { maxQuotaBytes } from '../../../src/common/protocol/limits.ts';
-import { callBytes, framesOf, SnapshotWriter } from '../../../src/backup/format.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import {
   type FakeMembers,

@@ -3,7 +3,11 @@
  * members.
  */
 import { beforeEach, describe, expect, test } from 'vitest';
-import type { MemberMetrics, MemberStatus, MemberTotals } from '../../../src/common/protocol/member.ts';
+import type {
+  MemberMetrics,
+  MemberStatus,
+  MemberTotals,
+} from '../../../src/common/protocol/member.ts';
 import { parseMemberName } from '../../../src/common/protocol/member.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
 import { createRouter } from '../../../src/router/app.ts';

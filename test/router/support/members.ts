@@ -5,7 +5,6 @@
 import '../../support/fixed-length-stream.ts';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, vi } from 'vitest';
-import type { EtcdErrorName } from '../../../src/common/protocol/errors.ts';
 import { MemberRepliesSchema, MemberRequestsSchema } from '../../../src/common/gen/batch_pb.js';
 import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import {
@@ -23,6 +22,7 @@ import {
   type ResponseOp,
   TxnResponseSchema,
 } from '../../../src/common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../../src/common/protocol/errors.ts';
 import { memberPaths, parseMemberName } from '../../../src/common/protocol/member.ts';
 import { unknownPathResponse } from '../../../src/common/wire/short-messages.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';

@@ -1,5 +1,9 @@
 /** Builds member statuses for the /metrics tests. */
-import { type MemberMetrics, type MemberStatus, parseMemberName } from '../../../src/common/protocol/member.ts';
+import {
+  type MemberMetrics,
+  type MemberStatus,
+  parseMemberName,
+} from '../../../src/common/protocol/member.ts';
 import { type Counters, newCounters } from '../../../src/node-do/counters.ts';
 
 export function memberOf(

@@ -1,6 +1,7 @@
 /** The histories of `--nodes` in which an operator restores or recovers while something is still broken. */
-import { defaultTenant, systemTenant } from '../../../src/common/protocol/member.ts';
+
 import { ownerOf } from '../../../src/backup/saved.ts';
+import { defaultTenant, systemTenant } from '../../../src/common/protocol/member.ts';
 import { minute } from '../disaster.ts';
 import { putOp } from '../support.ts';
 import { withTraffic } from './clients.ts';

@@ -1,6 +1,7 @@
 /** Many small tenants on Cloudflare, whose jobs compete with the registry's own messages for its connections. */
-import { systemTenant } from '../../../src/common/protocol/member.ts';
+
 import { folderOf } from '../../../src/backup/saved.ts';
+import { systemTenant } from '../../../src/common/protocol/member.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
 import { membersOf } from './members.ts';
 import { pathOf } from './operations.ts';

@@ -3,9 +3,9 @@
  * tenants' records, which is read from the registry's members as soon as one of them has applied it.
  */
 import { create } from '@bufbuild/protobuf';
+import type { Version } from '../../../cli/linearizability/history.ts';
 import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
 import { defaultTenant, systemTenant } from '../../../src/common/protocol/member.ts';
-import type { Version } from '../../../cli/linearizability/history.ts';
 import { tenantKey } from '../../../src/control/registry.ts';
 import {
   originOf,

@@ -3,13 +3,13 @@
  * plain get or put, so the same checks apply.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import {
   PutRequestSchema,
   PutResponseSchema,
   RangeRequestSchema,
   RangeResponseSchema,
 } from '../../../src/common/gen/rpc_pb.js';
+import { GrpcCode } from '../../../src/common/protocol/errors.ts';
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { decodeResponses, encodeCalls } from '../../../src/common/wire/batch-messages.ts';
 import { frameHeadBytes, protobufType } from '../../../src/common/wire/frames.ts';

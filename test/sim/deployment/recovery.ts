@@ -1,5 +1,5 @@
-import { isDefaultId, systemTenant } from '../../../src/common/protocol/member.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
+import { isDefaultId, systemTenant } from '../../../src/common/protocol/member.ts';
 import { finalBackupWaitMs } from '../../../src/control/tenants/reconciler.ts';
 import { isKnownAsDamaged } from '../damage.ts';
 import { hour } from '../disaster.ts';

@@ -2,7 +2,7 @@
  * Checks the ledger of a run. A name's history is linearizable if the name is a linearizable register of tenant IDs,
  * which operators write and every request reads, and if each tenant's keys are linearizable too.
  */
-import { ownerOf } from '../../../src/backup/saved.ts';
+
 import { checkLinearizability } from '../../../cli/linearizability/check.ts';
 import {
   type Call,
@@ -12,6 +12,7 @@ import {
   put,
   type Version,
 } from '../../../cli/linearizability/history.ts';
+import { ownerOf } from '../../../src/backup/saved.ts';
 import {
   type Access,
   type Exchange,

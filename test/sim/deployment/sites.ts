@@ -5,7 +5,6 @@
  * code selects the isolate. In a call's `from`, a negative number is the router or the jobs at that site.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { restartSteadyClock } from '../../../src/common/runtime/clock.ts';
 import {
   encodeList,
   founderSlots,
@@ -31,10 +30,8 @@ import {
   slotsPath,
   tenantsPath,
 } from '../../../src/common/cluster/nodes.ts';
-import { returnCheckOf } from '../../../src/node-do/network/return-check.ts';
 import { slotNotesDirectory } from '../../../src/common/cluster/slot-notes.ts';
 import { Tombstone_Kind } from '../../../src/common/gen/peer_pb.js';
-import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
 import { regionOfSlot } from '../../../src/common/placement/location-hints.ts';
 import {
   memberPaths,
@@ -42,10 +39,13 @@ import {
   systemTenant,
   type TenantId,
 } from '../../../src/common/protocol/member.ts';
+import { restartSteadyClock } from '../../../src/common/runtime/clock.ts';
+import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
 import { rebuildState } from '../../../src/control/rebuild/cluster.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { numericId } from '../../../src/node-do/ids.ts';
+import { returnCheckOf } from '../../../src/node-do/network/return-check.ts';
 import type { Founding, Platform, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';

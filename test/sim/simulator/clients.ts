@@ -7,17 +7,6 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../../src/common/runtime/clock.ts';
-import type { EtcdErrorName } from '../../../src/common/protocol/errors.ts';
-import {
-  MemberReplySchema,
-  type MemberRequest,
-  MemberRequestSchema,
-} from '../../../src/common/gen/member_pb.js';
-import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
-import { protocolVersion } from '../../../src/common/protocol/limits.ts';
-import { memberPaths, type TenantId } from '../../../src/common/protocol/member.ts';
-import { joinRequest } from '../../../src/common/wire/member-messages.ts';
 import {
   type Call,
   get,
@@ -28,6 +17,17 @@ import {
   remove,
   txn,
 } from '../../../cli/linearizability/history.ts';
+import {
+  MemberReplySchema,
+  type MemberRequest,
+  MemberRequestSchema,
+} from '../../../src/common/gen/member_pb.js';
+import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../../src/common/protocol/errors.ts';
+import { protocolVersion } from '../../../src/common/protocol/limits.ts';
+import { memberPaths, type TenantId } from '../../../src/common/protocol/member.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
+import { joinRequest } from '../../../src/common/wire/member-messages.ts';
 import { anonymous, type Credentials } from '../../../src/group/credentials.ts';
 import { startDeadline } from '../../../src/group/deadline.ts';
 import type { MemberOp, RequestKind } from '../../../src/group/prepare.ts';

@@ -4,8 +4,6 @@
  * the sum, on the condition that the key holds the sum without it.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../../src/common/gen/command_pb.js';
-import { IncrementedSchema } from '../../../src/common/gen/increment_pb.js';
 import {
   type Call,
   type Compare,
@@ -15,6 +13,8 @@ import {
   put,
   txn,
 } from '../../../cli/linearizability/history.ts';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
+import { IncrementedSchema } from '../../../src/common/gen/increment_pb.js';
 import { Random } from '../../support/random.ts';
 import { regressions } from '../regressions.ts';
 import type { Client } from './clients.ts';

@@ -5,11 +5,11 @@
  * expiry is also a delete with an unknown outcome in the history, whose check finds a key that reappears.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { deadlineOf } from '../../../src/common/keys/fixed-leases.ts';
+import { get, put, range, remove, txn } from '../../../cli/linearizability/history.ts';
 import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import { TtlPutResponseSchema } from '../../../src/common/gen/expiry_pb.js';
 import { IncrementedSchema } from '../../../src/common/gen/increment_pb.js';
-import { get, put, range, remove, txn } from '../../../cli/linearizability/history.ts';
+import { deadlineOf } from '../../../src/common/keys/fixed-leases.ts';
 import type { MemberOp } from '../../../src/group/prepare.ts';
 import { encodeCommand } from '../../../src/node-do/commands.ts';
 import { skewAllowanceMs } from '../../../src/node-do/leases/clock.ts';

@@ -7,9 +7,9 @@
  * outcome for each.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
+import { put, range, txn } from '../../../cli/linearizability/history.ts';
 import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import { PutRequestSchema } from '../../../src/common/gen/rpc_pb.js';
-import { put, range, txn } from '../../../cli/linearizability/history.ts';
 import type { MemberOp } from '../../../src/group/prepare.ts';
 import type { Client } from './clients.ts';
 import type { LeaseOp } from './plan.ts';

@@ -10,7 +10,11 @@
  * Each grant has its own ID. Attached keys are checked in lease-keys.ts.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { type Command, CommandSchema, type LeaseExpire } from '../../../src/common/gen/command_pb.js';
+import {
+  type Command,
+  CommandSchema,
+  type LeaseExpire,
+} from '../../../src/common/gen/command_pb.js';
 import {
   LeaseKeepAliveRepliesSchema,
   LeaseKeepAliveSchema,

@@ -8,7 +8,7 @@
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../../src/common/runtime/clock.ts';
+import { type Pending, put, remove } from '../../../cli/linearizability/history.ts';
 import { checkTxn } from '../../../src/common/etcd/checks.ts';
 import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import {
@@ -22,7 +22,7 @@ import {
   TxnRequestSchema,
   TxnResponseSchema,
 } from '../../../src/common/gen/rpc_pb.js';
-import { type Pending, put, remove } from '../../../cli/linearizability/history.ts';
+import { steadyMs } from '../../../src/common/runtime/clock.ts';
 import { startDeadline } from '../../../src/group/deadline.ts';
 import { RequestMemory } from '../../../src/router/http/request-memory.ts';
 import { RequestFailed, WaitOver } from '../../../src/router/locks/caller.ts';

@@ -1,5 +1,14 @@
 /** Converts a history's calls to member requests, and replies to the history's outcomes. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import {
+  type Call,
+  type Compare,
+  isWrite,
+  type StepResult,
+  type Success,
+  type TxnStep,
+  type Version,
+} from '../../../cli/linearizability/history.ts';
 import { type Command, CommandSchema } from '../../../src/common/gen/command_pb.js';
 import type { KeyValue } from '../../../src/common/gen/mvcc_pb.js';
 import {
@@ -19,15 +28,6 @@ import {
   TxnRequestSchema,
   TxnResponseSchema,
 } from '../../../src/common/gen/rpc_pb.js';
-import {
-  type Call,
-  type Compare,
-  isWrite,
-  type StepResult,
-  type Success,
-  type TxnStep,
-  type Version,
-} from '../../../cli/linearizability/history.ts';
 import type { MemberOp } from '../../../src/group/prepare.ts';
 
 const encoder = new TextEncoder();

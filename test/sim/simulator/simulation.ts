@@ -6,8 +6,8 @@
  * (see inMacrotask).
  */
 
-import { configureClock, restartSteadyClock } from '../../../src/common/runtime/clock.ts';
 import { History } from '../../../cli/linearizability/history.ts';
+import { configureClock, restartSteadyClock } from '../../../src/common/runtime/clock.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import type { CodeVersion, MemberPath } from '../../../src/node-do/platform.ts';
 import type { MemberId } from '../../../src/raft/types.ts';

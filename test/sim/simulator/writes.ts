@@ -5,8 +5,8 @@
  * overwritten before they are read.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import type { Call } from '../../../cli/linearizability/history.ts';
+import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import { prepareWrite } from '../../../src/group/prepare.ts';
 import type { KeyChange } from '../../support/changes.ts';
 import { Random } from '../../support/random.ts';

@@ -4,8 +4,8 @@
  */
 import { build } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
-import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
 import { connect } from '../../../client/index.ts';
+import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
 import type { Fault, Report, Run, RunOptions } from './types.ts';
 
 export const faultKinds = ['disconnect', 'waitUntil', 'reset', 'loss', 'subrequests'] as const;

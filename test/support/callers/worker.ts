@@ -7,8 +7,8 @@ import { env as bindings, DurableObject } from 'cloudflare:workers';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type KvNamespace, kvNamespace } from '../../../client/entries/kv.ts';
 import { connect } from '../../../client/index.ts';
-import service, { KV } from '../../../src/index.ts';
 import { openStore } from '../../../src/embed/open-store.ts';
+import service, { KV } from '../../../src/index.ts';
 import { tooManyCalls } from '../platform-limits.ts';
 import type { Fault, Report, Run } from './types.ts';
 

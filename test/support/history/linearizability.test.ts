@@ -1,9 +1,6 @@
 /** Compares the linearizability checker with a brute-force search, and tests its verdicts. */
 import { describe, expect, it } from 'vitest';
-import {
-  assertLinearizable,
-  checkLinearizability,
-} from '../../../cli/linearizability/check.ts';
+import { assertLinearizable, checkLinearizability } from '../../../cli/linearizability/check.ts';
 import { get, History, type Operation, put } from '../../../cli/linearizability/history.ts';
 import { Random } from '../random.ts';
 import { generate } from './testing/generate.ts';

@@ -2,8 +2,9 @@
  * The change history of a key, a folder or the whole store, with the newest change last. Older
  * changes load on demand, and new ones load when the store reports them.
  */
-import type { V1 } from '../../../../src/common/responses/v1.ts';
+
 import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
+import type { V1 } from '../../../../src/common/responses/v1.ts';
 import { baseOf, call, type RequestError } from '../../../core/service.ts';
 import { ownerOf } from './metadata.ts';
 import { nameIn } from './wire.ts';

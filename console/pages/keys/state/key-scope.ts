@@ -3,8 +3,8 @@
  * a tenant.
  */
 
-import { compareBytes } from '../../../../src/common/util/bytes.ts';
 import type { Range } from '../../../../client/index.ts';
+import { compareBytes } from '../../../../src/common/util/bytes.ts';
 import type { KeyRange } from '../../../core/caller.ts';
 import { displayName, folderOf, isBelow, nameToBytes } from '../../../core/names.ts';
 import { nameIn, pathIn, percentEncode } from './wire.ts';

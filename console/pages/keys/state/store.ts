@@ -4,8 +4,8 @@
  */
 
 import { effect, signal } from '@preact/signals';
-import type { V1 } from '../../../../src/common/responses/v1.ts';
 import type { Change as WatchChange } from '../../../../client/index.ts';
+import type { V1 } from '../../../../src/common/responses/v1.ts';
 import { isAwake } from '../../../core/awake.ts';
 import type { Caller, KeyRange } from '../../../core/caller.ts';
 import { nameOf, nameToBytes } from '../../../core/names.ts';

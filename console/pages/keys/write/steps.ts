@@ -1,7 +1,7 @@
 /** Splits a set of changes into steps that each fit in one transaction. */
 
-import { compareBytes } from '../../../../src/common/util/bytes.ts';
 import type { Operation } from '../../../../client/index.ts';
+import { compareBytes } from '../../../../src/common/util/bytes.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import type { Item } from '../state/wire.ts';
 

@@ -2,13 +2,14 @@
  * Copies the old namespace, and ends the move. Each step reads what remains to be done from the tenant,
  * and writes only if that is unchanged, so any number of runs can be interrupted or overlap.
  */
-import { dateMs, sleep } from '../../runtime/clock.ts';
-import { endKeyOf, markerOf } from '../../keys/kv-move.ts';
-import { maxBatchBytes, maxRequestBytes, maxTxnOps } from '../../protocol/limits.ts';
+
 import { metadataKeyOf } from '../../../../client/adapters/metadata.ts';
 import { serviceTime } from '../../../../client/adapters/service-clock.ts';
 import type { Client, Operation } from '../../../../client/index.ts';
 import { encodeKey, sizeOf } from '../../../../client/item.ts';
+import { endKeyOf, markerOf } from '../../keys/kv-move.ts';
+import { maxBatchBytes, maxRequestBytes, maxTxnOps } from '../../protocol/limits.ts';
+import { dateMs, sleep } from '../../runtime/clock.ts';
 import type { Entry } from '../entry.ts';
 import { matches, operationsOf, requestBytesOf, type Stored, storedOf } from '../stored.ts';
 import { hasRevision } from './state.ts';

@@ -1,7 +1,5 @@
 /** A namespace during a move: writes go to Quorate, and reads of unmarked keys go to the old namespace. */
-import { perIsolate } from '../../runtime/isolate.ts';
-import { endKeyOf, type MovePrefix, markerOf, moveWarning } from '../../keys/kv-move.ts';
-import { compareBytes } from '../../util/bytes.ts';
+
 import { cursorOf, positionIn } from '../../../../client/adapters/kv-cursor.ts';
 import {
   type KvList,
@@ -12,6 +10,9 @@ import {
 import { isCode } from '../../../../client/errors.ts';
 import type { Client, Txn } from '../../../../client/index.ts';
 import { encodeKey, sizeOf } from '../../../../client/item.ts';
+import { endKeyOf, type MovePrefix, markerOf, moveWarning } from '../../keys/kv-move.ts';
+import { perIsolate } from '../../runtime/isolate.ts';
+import { compareBytes } from '../../util/bytes.ts';
 import { hasRevision, readMove } from './state.ts';
 
 type OldNamespace = Pick<KvNamespace, 'get' | 'getWithMetadata' | 'list'>;

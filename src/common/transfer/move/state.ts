@@ -1,4 +1,6 @@
 /** Reads the state of a move (common/keys/kv-move.ts) through a client. */
+
+import type { Client, Compare } from '../../../../client/index.ts';
 import {
   type MovePrefix,
   type MoveState,
@@ -6,7 +8,6 @@ import {
   moveState,
   stateRange,
 } from '../../keys/kv-move.ts';
-import type { Client, Compare } from '../../../../client/index.ts';
 
 export const isMoveKey = (key: string): boolean => key.includes(moveFolder);
 

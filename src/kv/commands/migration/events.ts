@@ -7,7 +7,6 @@
  * becomes visible atomically.
  */
 import { fromBinary } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import {
   MigratedEventSchema,
   MigratedEventsSchema,
@@ -15,6 +14,7 @@ import {
   type MigrationPart,
   Migration_Phase as Phase,
 } from '../../../common/gen/migration_pb.js';
+import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import { migrationLimits } from '../../../common/protocol/limits.ts';
 import { joinBytes } from '../../../common/util/bytes.ts';
 import { fieldAt, itemsIn, tagOf } from '../../../common/wire/encoded-fields.ts';

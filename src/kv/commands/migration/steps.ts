@@ -3,7 +3,6 @@
  * client resends a step whose outcome is unknown.
  */
 import { create } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import {
   type MigratedAuth,
   type MigratedLease,
@@ -16,6 +15,7 @@ import {
   Migration_Phase as Phase,
 } from '../../../common/gen/migration_pb.js';
 import { type TenantChanged, TenantChangedSchema } from '../../../common/gen/tenant_pb.js';
+import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import { migrationLimits } from '../../../common/protocol/limits.ts';
 import { maxRevision } from '../../common/position.ts';
 import { maxTtl } from '../../state/key-leases.ts';

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { dateMs } from '../../../common/runtime/clock.ts';
-import { tenantPattern, tenantRule } from '../../../common/protocol/member.ts';
-import { endOfRange, parsePointInTime } from '../../../common/util/parse-time.ts';
 import { KeyError } from '../../../backup/keys.ts';
+import { tenantPattern, tenantRule } from '../../../common/protocol/member.ts';
+import { dateMs } from '../../../common/runtime/clock.ts';
+import { endOfRange, parsePointInTime } from '../../../common/util/parse-time.ts';
 import { readDeployment, updateDeployment } from '../../../control/backups/deployment.ts';
 import { withDeadlinePerCall } from '../../../control/jobs/budget.ts';
 import { failureKey, parseFailure } from '../../../control/jobs/job.ts';

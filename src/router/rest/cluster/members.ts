@@ -6,10 +6,10 @@
  */
 import { create } from '@bufbuild/protobuf';
 import * as v from 'valibot';
-import { isEtcdErrorName } from '../../../common/protocol/errors.ts';
 import { slotMax } from '../../../common/etcd/peer-urls.ts';
 import { ChangeMembershipSchema } from '../../../common/gen/member_pb.js';
 import { RangeResponseSchema } from '../../../common/gen/rpc_pb.js';
+import { isEtcdErrorName } from '../../../common/protocol/errors.ts';
 import { memberPaths, type RecoverRequest } from '../../../common/protocol/member.ts';
 import { finishRecovery, prepareRecovery } from '../../../control/tenants/recovery.ts';
 import { confirmedError } from '../../../control/tenants/refusal.ts';

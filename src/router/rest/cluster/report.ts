@@ -6,8 +6,8 @@
  * member's applied index, so members of a busy group appear to lag.
  */
 
-import { slowCommitMs } from '../../../common/protocol/limits.ts';
 import { isReplicaSlot } from '../../../common/placement/location-hints.ts';
+import { slowCommitMs } from '../../../common/protocol/limits.ts';
 import type { MemberLag, MemberStatus } from '../../../common/protocol/member.ts';
 import { learnClosed } from '../../../control/tenants/names.ts';
 import { hasAdmitted } from '../../../group/group.ts';

@@ -4,7 +4,6 @@
  * refused however late its request arrives.
  */
 import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
-import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import { checkNewTxn } from '../../../common/etcd/checks.ts';
 import {
   type DeleteRangeRequest,
@@ -17,6 +16,7 @@ import {
   type TxnResponse,
   TxnResponseSchema,
 } from '../../../common/gen/rpc_pb.js';
+import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
 import { type IdempotencyMark, prepareRange, prepareWrite } from '../../../group/prepare.ts';
 import { percentEncoded } from '../../http/path.ts';
 import { percentDecode } from '../../http/query.ts';

@@ -1,10 +1,13 @@
 /** GET and HEAD of one key: its bytes, or JSON if the client prefers that. */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { steadyMs } from '../../../common/runtime/clock.ts';
 import type { KeyValue } from '../../../common/gen/mvcc_pb.js';
 import { RangeRequestSchema, RangeResponseSchema } from '../../../common/gen/rpc_pb.js';
-import { readSingleKeyRange, type SingleKeyRange } from '../../../common/wire/fast-path-messages.ts';
+import { steadyMs } from '../../../common/runtime/clock.ts';
+import {
+  readSingleKeyRange,
+  type SingleKeyRange,
+} from '../../../common/wire/fast-path-messages.ts';
 import { startDeadline } from '../../../group/deadline.ts';
 import { prepareRange } from '../../../group/prepare.ts';
 import { prefers } from '../../http/accept.ts';

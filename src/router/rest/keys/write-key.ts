@@ -5,7 +5,6 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
 import { checkDelete, checkNewTxn } from '../../../common/etcd/checks.ts';
-import { deadlineOf } from '../../../common/keys/fixed-leases.ts';
 import { TtlPutResponseSchema } from '../../../common/gen/expiry_pb.js';
 import {
   type Compare,
@@ -20,6 +19,7 @@ import {
   type TxnResponse,
   TxnResponseSchema,
 } from '../../../common/gen/rpc_pb.js';
+import { deadlineOf } from '../../../common/keys/fixed-leases.ts';
 import { grantedLeaseOf } from '../../../common/keys/increments.ts';
 import { maxRequestBytes } from '../../../common/protocol/limits.ts';
 import {

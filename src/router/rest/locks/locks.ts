@@ -5,9 +5,9 @@
  */
 
 import * as v from 'valibot';
-import { steadyMs } from '../../../common/runtime/clock.ts';
 import type { KeyValue } from '../../../common/gen/mvcc_pb.js';
 import { LeaseTimeToLiveResponseSchema, RangeResponseSchema } from '../../../common/gen/rpc_pb.js';
+import { steadyMs } from '../../../common/runtime/clock.ts';
 import { startDeadline } from '../../../group/deadline.ts';
 import { prepareRange, prepareRead } from '../../../group/prepare.ts';
 import { percentDecode, utf8Text } from '../../http/query.ts';

@@ -5,9 +5,9 @@
 
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { sha256 } from '@noble/hashes/sha2.js';
-import { dateMs } from '../../../common/runtime/clock.ts';
 import { CommandSchema } from '../../../common/gen/command_pb.js';
 import { type LockRetirement, LockRetirementSchema } from '../../../common/gen/member_pb.js';
+import { dateMs } from '../../../common/runtime/clock.ts';
 import { prepareWrite } from '../../../group/prepare.ts';
 import { sendPrepared } from '../../../group/send-prepared.ts';
 import { preferencesOf } from '../../http/accept.ts';

@@ -3,10 +3,10 @@
  * problems instead of failing on them, and reveals nothing about other tenants or the operator's setup.
  */
 
-import { mergeMinutes, minuteMs } from '../../../common/reports/activity.ts';
-import { dateMs, steadyMs } from '../../../common/runtime/clock.ts';
 import { tenantPattern, withHistory, withMetrics } from '../../../common/protocol/member.ts';
+import { mergeMinutes, minuteMs } from '../../../common/reports/activity.ts';
 import type { Overview } from '../../../common/responses/overview.ts';
+import { dateMs, steadyMs } from '../../../common/runtime/clock.ts';
 import { isUnsaved, readBackupStatus } from '../../../control/backups/status.ts';
 import { destinationFor, scheduleOf } from '../../../control/backups/storage.ts';
 import { RegistryError, readRow, registryExists, tenantKey } from '../../../control/registry.ts';

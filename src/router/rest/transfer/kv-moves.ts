@@ -3,7 +3,6 @@
  * write only under its own prefix.
  */
 import { create } from '@bufbuild/protobuf';
-import { configOf } from '../../../common/settings/config.ts';
 import { KeyChangesSchema } from '../../../common/gen/history_pb.js';
 import {
   RangeRequestSchema,
@@ -20,6 +19,7 @@ import {
   stateRange,
 } from '../../../common/keys/kv-move.ts';
 import { maxTxnOps } from '../../../common/protocol/limits.ts';
+import { configOf } from '../../../common/settings/config.ts';
 import { keyAfter, prefixEnd } from '../../../common/util/bytes.ts';
 import { idOf } from '../../../control/tenants/names.ts';
 import { operator } from '../../../group/credentials.ts';

@@ -3,11 +3,11 @@
  * a file. Both stream, and keep one chunk in memory. src/backup/format.ts describes the file.
  */
 
-import { foundingSlots } from '../../../common/protocol/limits.ts';
-import type { PointInTime } from '../../../common/util/parse-time.ts';
-import { spelled } from '../../../common/settings/variable-names.ts';
 import { BadSnapshot, callBytes, framesOf } from '../../../backup/format.ts';
 import { inBatches } from '../../../backup/parts.ts';
+import { foundingSlots } from '../../../common/protocol/limits.ts';
+import { spelled } from '../../../common/settings/variable-names.ts';
+import type { PointInTime } from '../../../common/util/parse-time.ts';
 import { awaitVoters, expectedVoters, growRestored } from '../../../control/members/restored.ts';
 import type { Founders } from '../../../control/rows/record.ts';
 import { type Replaced, revisionAbove } from '../../../control/tenants/fence.ts';

@@ -72,7 +72,13 @@ class SampleReporter {
 
   /** A run stops at the first failure, so it begins with the files that are named like the source, and have quick tests. */
   private orderOf({ fileName, coveredBy = [] }: StrykerMutant): string[] {
-    const words = [...relative('.', fileName).replace(/^src\//, '').split('/').slice(0, -1), basename(fileName, '.ts')];
+    const words = [
+      ...relative('.', fileName)
+        .replace(/^src\//, '')
+        .split('/')
+        .slice(0, -1),
+      basename(fileName, '.ts'),
+    ];
     const files = Map.groupBy(coveredBy, (id) => id.slice(0, id.indexOf('#')));
     const costs = [...files].map(([file, ids]) => {
       const ms = ids.reduce((sum, id) => sum + (this.testMs.get(id) ?? 0), 200);

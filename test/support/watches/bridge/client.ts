@@ -6,7 +6,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import type { ClientDuplexStream, StatusObject } from '@grpc/grpc-js';
-import { GrpcCode } from '../../../../src/common/protocol/errors.ts';
 import type { Event } from '../../../../src/common/gen/mvcc_pb.js';
 import {
   type WatchCreateRequest,
@@ -15,6 +14,7 @@ import {
   type WatchResponse,
   WatchResponseSchema,
 } from '../../../../src/common/gen/rpc_pb.js';
+import { GrpcCode } from '../../../../src/common/protocol/errors.ts';
 import type { GrpcClient } from '../../bridge.ts';
 import type { ScopedWatchChecker } from './checker.ts';
 
