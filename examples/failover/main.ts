@@ -1,26 +1,22 @@
 /** `npm run example:failover` kills the leader of three nodes during writes, and verifies that no acknowledged write is lost. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { stopRequest } from '../../cli/serving/stop-request.ts';
-import { type Client, connect } from '../../client/index.ts';
-import { type ClusterNode, createNodes } from '../../scripts/examples/nodes.ts';
+import { type Client, connect } from 'quorate/client';
 
-if (process.platform === 'win32') throw new Error('On Windows, run this example under WSL.');
+/** A process of `quorate serve`. The npm script supplies three of them. */
+export interface ClusterNode {
+  readonly name: string;
+  readonly url: string;
+  /** Resolves once the node is listening. */
+  start(): Promise<void>;
+  /** Sends SIGKILL to the node's processes, and waits until they have exited. */
+  kill(): Promise<void>;
+}
 
-const stopRequested = stopRequest('example:failover');
-const directory = mkdtempSync(join(tmpdir(), 'failover-'));
-const nodes = await createNodes(directory);
-const db = connect(
-  nodes.map(({ url }) => url),
-  { timeout: '60s' },
-);
 const acknowledged = new Map<string, string>();
 let longestWriteMs = 0;
 let isWriting = true;
 
-async function keepWriting(): Promise<void> {
+async function keepWriting(db: Client): Promise<void> {
   while (isWriting) {
     const [key, value] = [`orders/${acknowledged.size}`, crypto.randomUUID()];
     const sentMs = performance.now();
@@ -62,7 +58,7 @@ async function hasAllWrites(client: Client): Promise<boolean> {
   return [...acknowledged].every(([key, value]) => stored.get(key) === value);
 }
 
-async function killLeader(): Promise<ClusterNode> {
+async function killLeader(nodes: ClusterNode[]): Promise<ClusterNode> {
   await moreWrites();
   const leader = await leaderOf(nodes);
   console.log(`Node ${leader.name} is the leader. Killing it with SIGKILL during writes...`);
@@ -77,10 +73,12 @@ async function killLeader(): Promise<ClusterNode> {
   return leader;
 }
 
-async function main(): Promise<void> {
+export async function showFailover(nodes: ClusterNode[]): Promise<void> {
+  const urls = nodes.map(({ url }) => url);
+  const db = connect(urls, { timeout: '60s' });
   console.log('Starting the nodes a, b and c...');
   await Promise.all(nodes.map((node) => node.start()));
-  const [killed] = await Promise.all([killLeader(), keepWriting()]);
+  const [killed] = await Promise.all([killLeader(nodes), keepWriting(db)]);
   if (!(await hasAllWrites(db))) throw new Error('An acknowledged write is missing.');
   console.log(
     `All ${acknowledged.size} acknowledged writes are there. Restarting node ${killed.name}...`,
@@ -96,14 +94,3 @@ async function main(): Promise<void> {
     `Node ${killed.name} has caught up, and has all ${acknowledged.size} writes in its own copy.`,
   );
 }
-
-try {
-  process.exitCode = await Promise.race([main().then(() => 0), stopRequested.then(() => 130)]);
-} catch (error) {
-  console.error(error instanceof Error ? error.message : error);
-  process.exitCode = 1;
-}
-await Promise.all(nodes.map((node) => node.kill()));
-rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
-console.log('Stopped the nodes and deleted their data.');
-process.exit();

@@ -11,8 +11,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-// In your own project, import from 'quorate-client'.
-import { type ClientEvent, connect, type Duration, type Lock } from '../../client/index.ts';
+import { type ClientEvent, connect, type Duration, type Lock } from 'quorate/client';
 
 export interface Report {
   readonly count: number;

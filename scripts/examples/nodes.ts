@@ -3,16 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { spawnGuard } from '../../cli/serving/guard.ts';
+import type { ClusterNode } from '../../examples/failover/main.ts';
 import { freePort } from '../../test/support/free-port.ts';
-
-export interface ClusterNode {
-  readonly name: string;
-  readonly url: string;
-  /** Resolves once the node is listening. */
-  start(): Promise<void>;
-  /** Sends SIGKILL to the node's processes, and waits until they have exited. */
-  kill(): Promise<void>;
-}
 
 const serve = join(import.meta.dirname, '..', 'serve.ts');
 const freeUrl = async () => `http://127.0.0.1:${await freePort()}`;

@@ -2,4 +2,4 @@
  * `npm run example:config` serves the library as quorate.js. Outside this repository, use index.js
  * from quorate-client.
  */
-export * from '../../../client/index.ts';
+export * from 'quorate/client';

@@ -1,6 +1,6 @@
 /** Import rules between layers, and the rules that keep raft and kv deterministic. */
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { findFiles } from '../../support/find-files.ts';
 import { importCycles, importsOf, layerOf, layers, violations } from './rules.ts';
@@ -33,6 +33,19 @@ describe('the source', () => {
   });
 });
 
+it('an example imports only packages and its own files', () => {
+  const exclude = (name: string) => /node_modules|public$/.test(name);
+  const files = findFiles('examples/**/*.{ts,mts,js}', { cwd: sourceRoot, exclude });
+  const exampleOf = (path: string) => path.split('/', 2).join('/');
+  const outside = files.flatMap((path) =>
+    importsOf(readFileSync(join(sourceRoot, path), 'utf8'))
+      .filter((specifier) => exampleOf(posix.join(path, '..', specifier)) !== exampleOf(path))
+      .map((specifier) => `${path} imports ${specifier}`),
+  );
+  expect(files.length).toBeGreaterThan(15);
+  expect(outside).toEqual([]);
+});
+
 describe('the rules themselves', () => {
   it.each([
     ['src/raft/core.ts', `import { x } from '../common/limits.ts';`],
@@ -55,7 +68,7 @@ describe('the rules themselves', () => {
     ['src/entrypoints/member.ts', `import { x } from '../router/app.ts';`],
     ['src/entrypoints/member.ts', `import { x } from '../embed/open-store.ts';`],
     ['src/router/app.ts', `import { z } from 'zod';`],
-    ['src/common/protocol/limits.ts', `import { x } from '../kv/sql.ts';`],
+    ['src/common/limits.ts', `import { x } from '../kv/sql.ts';`],
     [
       'src/common/protocol/limits.ts',
       `import x from '../../support/server.ts';\nimport '../../../x.ts';`,

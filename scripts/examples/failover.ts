@@ -1,0 +1,27 @@
+/** `npm run example:failover` runs examples/failover on three temporary nodes. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { stopRequest } from '../../cli/serving/stop-request.ts';
+import { showFailover } from '../../examples/failover/main.ts';
+import { createNodes } from './nodes.ts';
+
+if (process.platform === 'win32') throw new Error('On Windows, run this example under WSL.');
+
+const stopRequested = stopRequest('example:failover');
+const directory = mkdtempSync(join(tmpdir(), 'failover-'));
+const nodes = await createNodes(directory);
+
+try {
+  process.exitCode = await Promise.race([
+    showFailover(nodes).then(() => 0),
+    stopRequested.then(() => 130),
+  ]);
+} catch (error) {
+  console.error(error instanceof Error ? error.message : error);
+  process.exitCode = 1;
+}
+await Promise.all(nodes.map((node) => node.kill()));
+rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+console.log('Stopped the nodes and deleted their data.');
+process.exit();
