@@ -54,6 +54,7 @@ if (mustInstall) {
 process.env.PATH = linkNode(node) + delimiter + process.env.PATH;
 
 if (isInstalling || !checkout.messagesAreGenerated()) {
+  checkout.removeOldMessages();
   await step('Generating protobuf code', () => runCommand(...generateMessages));
   checkout.touchGenerated('_pb.js');
 }

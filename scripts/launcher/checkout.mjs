@@ -86,6 +86,11 @@ export function removeBuiltFiles() {
     rmSync(path, { recursive: true, force: true });
 }
 
+/** Versions up to 0.9.0 generated their code in another directory, which a pull leaves behind. */
+export function removeOldMessages() {
+  rmSync(join(root, 'src', 'api', 'gen'), { recursive: true, force: true });
+}
+
 /** The generators leave unchanged files alone, which would otherwise look outdated forever. */
 export function touchGenerated(suffix) {
   const now = new Date();

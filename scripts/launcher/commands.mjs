@@ -13,7 +13,7 @@ const packages = {
   wrangler: 'wrangler',
 };
 
-const projects = ['.', 'cli', 'examples/config-store/page', 'console'];
+const projects = ['src', 'client', 'cli', 'console', 'examples/config-store/page', '.'];
 const types = projects.map((project) => ['tsc', '-p', project]);
 export const generateMessages = ['buf', 'generate', '--template=src/common/proto/buf.gen.yaml'];
 const lint = ['biome', 'check', '--error-on-warnings', '.'];

@@ -153,6 +153,7 @@ export const layers: Readonly<Record<string, Layer>> = {
     deterministic: false,
   },
   'src/common': { layers: [], packages: [...protobuf, 'valibot'], deterministic: false },
+  'src/globals.d.ts': entry,
   'src/index.ts': entry,
   'src/worker.ts': entry,
   'src/entrypoints': entry,
