@@ -38,11 +38,11 @@ import {
 } from '../../src/common/gen/rpc_pb.js';
 import { etcdErrors } from '../../src/common/protocol/errors.ts';
 import { dateMs } from '../../src/common/runtime/clock.ts';
-import { hostOf } from '../../src/common/util/host.ts';
 import { isDiskFault } from '../commands/output.ts';
 import { tlsOf } from '../commands/transport.ts';
 import { openScratchFile } from '../etcd-file/files.ts';
 import { EtcdSnapshot } from '../etcd-file/read.ts';
+import { hostOf } from '../serving/host.ts';
 import { sourceIsQuorate, sourceUnavailable } from './errors.ts';
 import { proxyFor } from './proxy.ts';
 import { type EventStream, type Source, SourceCompacted } from './source.ts';

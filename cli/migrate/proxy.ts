@@ -3,7 +3,7 @@
  * upper case and would send loopback addresses to the proxy. The exceptions here follow those of etcdctl.
  */
 import { BlockList, isIP } from 'node:net';
-import { hostOf } from '../../src/common/util/host.ts';
+import { hostOf } from '../serving/host.ts';
 
 const loopback = ['localhost', '127.0.0.0/8', '::1'];
 

@@ -18,11 +18,11 @@ import { pipeline } from 'node:stream/promises';
 import { connect, type TLSSocket, type TlsOptions, Server as TlsServer } from 'node:tls';
 import { misdirectedStatus, nodeHeaders } from '../../src/common/cluster/nodes.ts';
 import { hashOfProof, proofPath, proofRequiredStatus } from '../../src/common/cluster/url-proof.ts';
-import { hostOf } from '../../src/common/util/host.ts';
 import { listenOptions } from './any-address.ts';
 import { type Certificates, parseChain, subjectOf } from './certificates.ts';
 import { certificateRefusal, logRefusal, trustIntermediates } from './client-certificates.ts';
 import { type Cluster, listOf, numberOf, withSavedNodeList } from './cluster-file.ts';
+import { hostOf } from './host.ts';
 import { nodeTlsOptions } from './tls-policy.ts';
 
 /** The body is a JSON object or a file's stream. */

@@ -1,5 +1,5 @@
 /** Parses the URLs in flags. The scheme https enables TLS. */
-import { hostOf } from '../../src/common/util/host.ts';
+import { hostOf } from './host.ts';
 
 export interface Address {
   readonly host: string;

@@ -14,7 +14,7 @@ import { constants, type ServerHttp2Session, type ServerHttp2Stream } from 'node
 import type { NetConnectOpts, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
-import { hostOf } from '../../../src/common/util/host.ts';
+import { hostOf } from '../../serving/host.ts';
 import { admittedBy, type FileUse, unlimitedFiles } from '../../serving/open-files.ts';
 import { type Connection, connectionOf } from '../common/call-context.ts';
 import type { SessionHandlers } from '../grpc/sessions.ts';

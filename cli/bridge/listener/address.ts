@@ -1,5 +1,5 @@
 /** Addresses to listen on, `host:port`, with IPv6 hosts in brackets. */
-import { hostOf } from '../../../src/common/util/host.ts';
+import { hostOf } from '../../serving/host.ts';
 
 /** The message is shown to the operator who started the bridge. */
 export class CannotListen extends Error {
