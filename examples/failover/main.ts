@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from 'quorate/client';
 
-/** A process of `quorate serve`. The npm script supplies three of them. */
+/** A process of `quorate serve`. scripts/examples/failover.ts supplies three of them. */
 export interface ClusterNode {
   readonly name: string;
   readonly url: string;

@@ -3,8 +3,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stopRequest } from '../../cli/serving/stop-request.ts';
-import { showFailover } from '../../examples/failover/main.ts';
 import { createNodes } from './nodes.ts';
+import './source-client.ts';
+
+// A static import would be resolved before that hook is registered.
+const { showFailover } = await import('../../examples/failover/main.ts');
 
 if (process.platform === 'win32') throw new Error('On Windows, run this example under WSL.');
 

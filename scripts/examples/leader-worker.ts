@@ -27,7 +27,15 @@ function startWorker(name: string, url: string, stall: string): void {
   const program = join(import.meta.dirname, '..', '..', 'examples', 'leader-worker', 'worker.ts');
   const worker = spawn(
     process.execPath,
-    [program, '--name', name, '--stall', stall],
+    [
+      '--import',
+      import.meta.resolve('./source-client.ts'),
+      program,
+      '--name',
+      name,
+      '--stall',
+      stall,
+    ],
     // A separate process group keeps Ctrl-C from reaching the worker directly, so that this program
     // can stop the workers before the service.
     {

@@ -17,7 +17,7 @@ afterEach(async () => {
 
 function startWorker(url: string, name: string, ...args: string[]): Program {
   const worker = Program.start('examples/leader-worker/worker.ts', {
-    env: { KV_URL: url },
+    env: { KV_URL: url, NODE_OPTIONS: '--import=./scripts/examples/source-client.ts' },
     // With this TTL, a leader keeps its lease if the machine stalls for four seconds.
     args: ['--name', name, '--ttl', '7', ...args],
   });

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { QuorateError } from '../../../client/index.ts';
 import { bcryptCostMax, isVerifiableBcrypt } from '../../../src/common/auth/bcrypt.ts';
 import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
-import { defaultSettings } from '../../../src/node-do/settings.ts';
+import { configOf } from '../../../src/common/settings/config.ts';
 import { EtcdSnapshot } from '../../etcd-file/read.ts';
 import { quorateFileOf } from '../../etcd-file/to-quorate.ts';
 import { limitYoungGeneration } from '../../serving/young-generation.ts';
@@ -124,8 +124,9 @@ function* warningsOf(snapshot: EtcdSnapshot): Generator<string> {
     yield "etcd had raised a CORRUPT alarm, so this member's data may differ from the others'. The alarm is not restored";
   if (snapshot.alarms.includes(AlarmType.NOSPACE))
     yield 'etcd had raised a NOSPACE alarm, which is not restored';
-  if (snapshot.historyBytes > defaultSettings.quotaBytes)
-    yield `the data exceeds the default quota of ${sizeOf(defaultSettings.quotaBytes)}, so the tenant may refuse writes until you raise QUOTA_BYTES or compact the history`;
+  const { quotaBytes } = configOf();
+  if (snapshot.historyBytes > quotaBytes)
+    yield `the data exceeds the default quota of ${sizeOf(quotaBytes)}, so the tenant may refuse writes until you raise QUOTA_BYTES or compact the history`;
   const names = lockedOutUsers(snapshot).map(({ name }) => inOneLine(name));
   if (names.length > 0)
     yield `these users need a new password, because their hash is missing or has a bcrypt cost above ${bcryptCostMax}: ${names.join(', ')}`;

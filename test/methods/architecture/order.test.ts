@@ -163,7 +163,11 @@ it.each([
 it.each([
   ['node-do', 'local-member.ts', `import { Counters } from './counters.ts';`],
   ['router', 'etcd/gateway.ts', `import { x } from '../locks/call.ts';\nimport './errors.ts';`],
-  ['router', 'locks/queue.ts', `import { x } from '../../api/errors.ts';\nimport z from 'hono';`],
+  [
+    'router',
+    'locks/queue.ts',
+    `import { x } from '../../common/protocol/errors.ts';\nimport z from 'hono';`,
+  ],
 ])('accepts in %s/%s: %s', (folder, path, source) => {
   expect(outOfOrder(orders[folder] ?? [], path, source)).toEqual([]);
 });

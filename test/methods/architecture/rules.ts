@@ -95,7 +95,6 @@ export const layers: Readonly<Record<string, Layer>> = {
       'cli/etcd-file',
       'cli/serving',
       'cli/bridge',
-      'src/node-do',
       'client',
       'src/common/transfer',
     ],

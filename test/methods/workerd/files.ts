@@ -1,5 +1,6 @@
 /** The tests that rely on workerd's scheduling, storage, sockets, TLS or limits, as filters for Vitest. */
 export const workerdTests = [
+  'test/embed/workerd/',
   'test/node-do/workerd/',
   'test/cli/serving/',
   ...[
