@@ -12,6 +12,8 @@ const noise =
  * to its standard error, which is never filtered.
  */
 export function printWithoutNoise(output: Readable): void {
+  // A script may close its pipe once it has read that the server is ready.
+  process.stdout.on('error', () => {});
   let wasNoise = false;
   createInterface({ input: output }).on('line', (line) => {
     if (line !== '') wasNoise = noise.test(stripVTControlCharacters(line));
