@@ -1,9 +1,10 @@
 /**
- * The conditions of a write. Programs also pass them as `openStore` spells them. An unknown option
- * only logs a warning, but a write must never run without its condition.
+ * The conditions of a write. Programs also pass them as `openStore` spells them. If a call cannot apply
+ * such a condition, it only logs a warning, because released programs make these calls.
  */
 import { invalid } from './errors.ts';
 import { tagOf } from './item.ts';
+import { warnOnce } from './warn.ts';
 
 const storeNames = ['if_match', 'if_none_match', 'kv_fence', 'idempotency_key'] as const;
 type StoreName = (typeof storeNames)[number];
@@ -16,23 +17,18 @@ export type Conditions = { readonly [Name in StoreName]?: unknown } & {
 /** What a write can apply if it has no single key whose revision it could compare. */
 export const keyless = ['kv_fence', 'idempotency_key'] as const;
 
-/**
- * Throws for a condition in `openStore`'s spelling that is not `applicable`. Returns the other options,
- * to be checked as usual.
- */
+/** Overrides the other conditions in the options of such a write. */
+export const anyRevision = { ifRevision: undefined, if_match: undefined, if_none_match: undefined };
+
+/** Returns the options without the conditions that the call applies, to be checked as usual. */
 export function withoutConditions<Options extends object>(
-  method: string,
   options: Options,
   applicable: readonly StoreName[] = storeNames,
 ): Options {
-  const given = storeNames.filter((name) => isSet(name, options));
+  const given = applicable.filter((name) => isSet(name, options));
   if (given.length === 0) return options;
   const rest: Partial<Record<StoreName, unknown>> = { ...options };
-  for (const name of given) {
-    if (!applicable.includes(name))
-      throw invalid(`${method}() cannot apply the condition "${name}" in this call; remove it`);
-    delete rest[name];
-  }
+  for (const name of given) delete rest[name];
   return rest as Options;
 }
 
@@ -50,8 +46,8 @@ export function revisionHeaders(options: Conditions): Record<string, string> {
   const own = `"${ifRevision}"`;
   const exists = ifRevision !== 0;
   const covers = (tags: string) => (tags === '*' ? exists : tags.includes(own));
-  if (match && !covers(match)) throw conflict('if_match', 'ifRevision');
-  if (noneMatch && exists && covers(noneMatch)) throw conflict('if_none_match', 'ifRevision');
+  if (match && !covers(match)) throw conflict('if_match');
+  if (noneMatch && exists && covers(noneMatch)) throw conflict('if_none_match');
   return exists ? { 'if-match': own } : { 'if-none-match': '*' };
 }
 
@@ -63,17 +59,24 @@ export function fenceHeaders(options: Conditions, own: Readonly<Record<string, s
   const encoded = fence.replace(/[^ -~]+/g, encodeURIComponent);
   const held = own['kv-fence'];
   if (held === undefined) return { ...own, 'kv-fence': encoded };
-  if (encoded === held || fence === decodeURIComponent(held)) return own;
-  throw conflict('kv_fence', "the lock's own fence");
+  if (encoded !== held && fence !== decodeURIComponent(held))
+    warnOnce('"kv_fence" is ignored, because a write through a lock has that lock as its fence');
+  return own;
 }
 
 /** Returns `once`, or the idempotency key that takes its place. */
 export function onceOf(options: Conditions): Conditions['once'] {
-  const { once } = options;
-  const key = textIn(options, 'idempotency_key')?.replace(/^"(.+)"$/, '$1');
-  if (key === undefined) return once;
-  if (once && once !== true && once !== key) throw conflict('idempotency_key', 'once');
-  return key;
+  const { once, idempotency_key: given } = options;
+  if (!isSet('idempotency_key', options)) return once;
+  const key = textOf(given).replace(/^"(.+)"$/, '$1');
+  if (once && once !== true && once !== key)
+    warnOnce('"idempotency_key" is ignored, because "once" names another key');
+  else if (/^[ !#-[\]-~]{1,255}$/.test(key)) return key;
+  else
+    warnOnce(
+      '"idempotency_key" is ignored; use up to 255 printable ASCII characters, without " and \\',
+    );
+  return once;
 }
 
 /** As with `once`, `false` and an empty idempotency key request no condition. */
@@ -87,13 +90,18 @@ function tagIn(options: Conditions, name: StoreName): string | undefined {
 }
 
 function textIn(options: Conditions, name: StoreName): string | undefined {
-  const value = options[name];
   if (!isSet(name, options)) return undefined;
-  const text = tagOf(value) === 'Boolean' ? '' : String(value).trim();
-  if (text === '' || text.startsWith('[object'))
+  const text = textOf(options[name]);
+  if (text === '')
     throw invalid(`the condition "${name}" must be a number or a string that is not empty`);
   return text;
 }
 
-const conflict = (name: StoreName, own: string) =>
-  invalid(`the condition "${name}" conflicts with ${own}; remove one of them`);
+/** Returns an empty string for a boolean or a plain object. */
+function textOf(value: unknown): string {
+  const text = String(value).trim();
+  return tagOf(value) === 'Boolean' || text.startsWith('[object') ? '' : text;
+}
+
+const conflict = (name: StoreName) =>
+  invalid(`the condition "${name}" conflicts with ifRevision; remove one of them`);

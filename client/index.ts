@@ -8,7 +8,6 @@
  */
 import { type CachedConfig, type CachedConfigOptions, cachedConfig } from './cached-config.ts';
 import type { CallOptions, Calls } from './calls.ts';
-import { withoutConditions } from './conditions.ts';
 import { Config, type ConfigOptions } from './config.ts';
 import { type HeldLock, locks } from './directory.ts';
 import {
@@ -106,7 +105,6 @@ export class Client extends Keys {
    */
   revert(range: Range & RevertOptions, options?: Partial<RevertOptions>): Promise<Reverted> {
     const names = `at dryRun unchangedSince force ${callNames}`;
-    for (const given of [range, options ?? {}]) withoutConditions('revert', given, []);
     return revert(this.calls, merged(this.calls, 'revert', range, options, names));
   }
 
@@ -133,11 +131,7 @@ export class Client extends Keys {
     work: (lock: Lock) => T | Promise<T>,
     options: LockOptions = {},
   ): Promise<T> {
-    this.calls.settings.checkOptions(
-      'withLock',
-      withoutConditions('withLock', options, []),
-      'ttl wait owner signal',
-    );
+    this.calls.settings.checkOptions('withLock', options, 'ttl wait owner signal');
     const lock = await acquire(this.calls, 'locks', name, options);
     try {
       return await work(lock);
@@ -155,11 +149,7 @@ export class Client extends Keys {
    * await db.put('jobs/import', { handle });
    */
   async acquireLock(name: string, options: LockOptions = {}): Promise<LockHandle> {
-    this.calls.settings.checkOptions(
-      'acquireLock',
-      withoutConditions('acquireLock', options, []),
-      'ttl wait owner signal',
-    );
+    this.calls.settings.checkOptions('acquireLock', options, 'ttl wait owner signal');
     return acquireHandle(this.calls, name, options);
   }
 
@@ -199,7 +189,7 @@ export class Client extends Keys {
     options: RememberOptions & MaybeTyped = {},
   ): Promise<unknown> {
     const names = `ttl claimTtl reject wait schema ${callNames}`;
-    this.calls.settings.checkOptions('remember', withoutConditions('remember', options, []), names);
+    this.calls.settings.checkOptions('remember', options, names);
     return remember(this.calls, key, work, options);
   }
 
@@ -225,11 +215,7 @@ export class Client extends Keys {
    * }
    */
   elect(name: string, value: string, options: ElectOptions = {}): Election {
-    this.calls.settings.checkOptions(
-      'elect',
-      withoutConditions('elect', options, []),
-      'ttl signal',
-    );
+    this.calls.settings.checkOptions('elect', options, 'ttl signal');
     return new Election(this.calls, name, value, options);
   }
 

@@ -4,6 +4,7 @@
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
 import {
+  anyRevision,
   type Conditions,
   fenceHeaders,
   keyless,
@@ -241,7 +242,7 @@ export class Keys {
   async put(key: Key, given: unknown, options: PutOptions & MaybeTyped = {}): Promise<PutResult> {
     this.calls.settings.checkOptions(
       'put',
-      withoutConditions('put', options),
+      withoutConditions(options),
       `ttl lease schema ${writeNames}`,
     );
     const { ttl, lease, schema } = options;
@@ -269,11 +270,7 @@ export class Keys {
     key: Key,
     options: WriteOptions & { readonly ttl: Duration },
   ): Promise<PutResult | null> {
-    this.calls.settings.checkOptions(
-      'touch',
-      withoutConditions('touch', options),
-      `ttl ${writeNames}`,
-    );
+    this.calls.settings.checkOptions('touch', withoutConditions(options), `ttl ${writeNames}`);
     this.mayWrite(key);
     const request = {
       method: 'POST',
@@ -294,7 +291,7 @@ export class Keys {
   async increment(key: Key, options: IncrementOptions = {}): Promise<Counter> {
     this.calls.settings.checkOptions(
       'increment',
-      withoutConditions('increment', options, keyless),
+      withoutConditions(options, keyless),
       `by ttl min max once ${callNames}`,
     );
     this.mayWrite(key);
@@ -305,7 +302,7 @@ export class Keys {
       body: JSON.stringify(wireIncrement(options)).replace('{}', ''),
       shape: counterShape,
     } as const;
-    return counterOf(await this.write<WireCounter>({ ...options, ifRevision: undefined }, request));
+    return counterOf(await this.write<WireCounter>({ ...options, ...anyRevision }, request));
   }
 
   /**
@@ -319,7 +316,7 @@ export class Keys {
     what: Key | Exclude<Range, { key: Key }>,
     options: WriteOptions = {},
   ): Promise<{ readonly deleted: number; readonly revision: number }> {
-    this.calls.settings.checkOptions('delete', withoutConditions('delete', options), writeNames);
+    this.calls.settings.checkOptions('delete', withoutConditions(options), writeNames);
     if (typeof what !== 'object' || !what || ArrayBuffer.isView(what))
       return this.writeKey(what, options, {
         method: 'DELETE',
@@ -327,15 +324,14 @@ export class Keys {
         shape: deletedShape,
       });
     if (options.ifRevision !== undefined) throw invalid('ifRevision works only with a single key');
-    withoutConditions('delete', options, keyless);
-    this.calls.settings.checkOptions(
-      'delete',
-      withoutConditions<Range>('delete', what, []),
-      `key ${rangeNames}`,
-    );
+    this.calls.settings.checkOptions('delete', withoutConditions(options, keyless), writeNames);
+    this.calls.settings.checkOptions('delete', what as Range, `key ${rangeNames}`);
     refuseLostBound(what);
     const path = `/v1/kv?${rangeQuery(what)}`;
-    return this.write(options, { method: 'DELETE', path, shape: deletedShape });
+    return this.write(
+      { ...options, ...anyRevision },
+      { method: 'DELETE', path, shape: deletedShape },
+    );
   }
 
   /**
@@ -404,7 +400,7 @@ export class Keys {
     this.mayWrite(key);
     this.calls.settings.checkOptions(
       'update',
-      withoutConditions('update', options, ['kv_fence']),
+      withoutConditions(options, ['kv_fence']),
       `schema as ttl ${callNames}`,
     );
     const { as = 'json', schema, timeout, signal, ttl } = options;
@@ -457,7 +453,7 @@ export class Keys {
   ): Promise<TxnResponse<TxnResult | IncrementResult>> {
     this.calls.settings.checkOptions(
       'txn',
-      withoutConditions('txn', options, keyless),
+      withoutConditions(options, keyless),
       `once ${callNames}`,
     );
     if (typeof txn === 'function')

@@ -4,7 +4,6 @@
  * renewal.
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
-import { withoutConditions } from './conditions.ts';
 import { type LeaseState, leases } from './directory.ts';
 import { isCode, QuorateError } from './errors.ts';
 import { after, backoffMs, type Duration, nowMs, onAbort, pause, secondsOf } from './time.ts';
@@ -238,12 +237,7 @@ export class Leases {
    * await lease.end(); // deletes instances/a
    */
   async grant(ttl: Duration, options: CallOptions = {}): Promise<Lease> {
-    // With the caller's idempotency key, the lease could be older than this call assumes.
-    this.calls.settings.checkOptions(
-      'leases.grant',
-      withoutConditions('leases.grant', options, []),
-      'timeout signal',
-    );
+    this.calls.settings.checkOptions('leases.grant', options, 'timeout signal');
     const { id, renewal } = await grantLease(this.calls, ttl, options);
     return new Lease(this.calls, id, renewal);
   }

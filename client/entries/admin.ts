@@ -249,11 +249,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
 
   return {
     async create(name, settings = {}, options = {}) {
-      checkOptions(
-        'tenants.create',
-        withoutConditions('tenants.create', options, repeatable),
-        callNames,
-      );
+      checkOptions('tenants.create', withoutConditions(options, repeatable), callNames);
       const body = jsonOf(settings);
       // The name works as an idempotency key.
       return change({ method: 'PUT', path: pathOf(name), kind: 'once', body, options });
@@ -269,7 +265,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
     async update(name, settings, options = {}) {
       checkOptions(
         'tenants.update',
-        withoutConditions('tenants.update', options, ['if_match']),
+        withoutConditions(options, ['if_match']),
         `ifRevision ${callNames}`,
       );
       const [path, body] = [pathOf(name), jsonOf(settings)];
@@ -277,7 +273,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
     },
     async delete(name, options = {}) {
       const purge = options.purge === true;
-      const rest = withoutConditions('tenants.delete', options, ['if_match']);
+      const rest = withoutConditions(options, ['if_match']);
       if (purge) checkOptions('tenants.delete', rest, `purge id ifRevision ${callNames}`);
       else
         checkOptions(
@@ -293,11 +289,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
       return { pending, ...(copies && { copies }) };
     },
     async erase(customer, options = {}) {
-      checkOptions(
-        'tenants.erase',
-        withoutConditions('tenants.erase', options, repeatable),
-        callNames,
-      );
+      checkOptions('tenants.erase', withoutConditions(options, repeatable), callNames);
       const { id, name, backups } = customer ?? {};
       if (typeof id !== 'string') throw invalid("tenants.erase() needs the tenant's ID, as { id }");
       const body = jsonOf({ id, name, backups });
@@ -341,7 +333,7 @@ function tokensOf(calls: Calls): Tokens {
   const pathOf = (tenant: string) => `/t/${segment(tenant, 'a tenant name')}/v1/tokens`;
   return {
     async create(tenant, token, options = {}) {
-      checkOptions('tokens.create', withoutConditions('tokens.create', options, []), callNames);
+      checkOptions('tokens.create', options, callNames);
       const [path, body] = [pathOf(tenant), jsonOf(token)];
       const shape = { ...tokenShape, token: 'string' };
       return calls.json({ method: 'POST', path, kind: 'write', body, shape, options });
@@ -352,7 +344,7 @@ function tokensOf(calls: Calls): Tokens {
       return (await calls.read<{ tokens: Token[] }>(pathOf(tenant), shape, options)).tokens;
     },
     async revoke(tenant, id, options = {}) {
-      checkOptions('tokens.revoke', withoutConditions('tokens.revoke', options, []), callNames);
+      checkOptions('tokens.revoke', options, callNames);
       const path = `${pathOf(tenant)}/${segment(id, 'a token ID')}`;
       return calls.json({ method: 'DELETE', path, kind: 'write', shape: tokenShape, options });
     },

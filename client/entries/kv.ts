@@ -13,13 +13,7 @@ import {
   writesOf,
 } from '../adapters/metadata.ts';
 import { type Client, type Item, QuorateError } from '../index.ts';
-import {
-  checkOptions,
-  ignoringRevision,
-  invalid,
-  warnOnce,
-  withoutConditions,
-} from '../internal.ts';
+import { checkOptions, ignoringRevision, invalid, warnOnce } from '../internal.ts';
 
 /** `cacheTtl` has no effect, because nothing is cached. */
 type As<Type> = Type | { readonly type: Type; readonly cacheTtl?: number };
@@ -138,11 +132,7 @@ export function kvNamespace(db: Client, settings: KvOptions = {}): KvNamespace {
     get: get as KvNamespace['get'],
     getWithMetadata: getWithMetadata as KvNamespace['getWithMetadata'],
     async put(name, given, options) {
-      checkOptions(
-        'kv.put',
-        withoutConditions('kv.put', options ?? {}, []),
-        'expiration expirationTtl metadata',
-      );
+      checkOptions('kv.put', options ?? {}, 'expiration expirationTtl metadata');
       const key = keyOf(name);
       const json = JSON.stringify(options?.metadata) ?? 'null';
       if (encoder.encode(json).length > metadataBytesMax)

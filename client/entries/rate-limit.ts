@@ -33,7 +33,6 @@ import {
   msOf,
   QuorateError,
   startsOver,
-  withoutConditions,
 } from '../internal.ts';
 
 export type { Guard, Guarded } from '../adapters/guard.ts';
@@ -212,7 +211,7 @@ export function rateLimiter<Name extends string>(
     consume: async (ids, options) => (await check(ids, known('consume', options), [])).decision,
     peek: async (ids, options) => (await check(ids, known('peek', options), [], true)).decision,
     reset: async (ids, options = {}) => {
-      checkOptions('reset', withoutConditions('reset', options, []), 'signal');
+      checkOptions('reset', options, 'signal');
       return resetAgain(ids, options, 0);
     },
     guard: (ids, options) => guardOf((steps) => check(ids, known('guard', options), steps)),
@@ -221,11 +220,7 @@ export function rateLimiter<Name extends string>(
 
 /** Returns the options, and warns of those that the method ignores. */
 function known(method: string, options: CheckOptions = {}): CheckOptions {
-  checkOptions(
-    method,
-    method === 'peek' ? options : withoutConditions(method, options, []),
-    'cost signal',
-  );
+  checkOptions(method, options, 'cost signal');
   return options;
 }
 

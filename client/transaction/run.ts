@@ -34,9 +34,7 @@ export async function transact<T>(target: Target, work: Work<T>, options: CallOp
   if (typeof work !== 'function')
     throw invalid('transaction() needs a function; pass comparisons and operations to txn()');
   const { calls } = target;
-  const limits = calls.begin(
-    onlyKnown(withoutConditions('transaction', options, ['kv_fence']), 'timeout signal'),
-  );
+  const limits = calls.begin(onlyKnown(withoutConditions(options, ['kv_fence']), 'timeout signal'));
   for (let failures = 1; ; failures++) {
     if (limits.signal?.aborted) throw abortedBy(limits.signal, false);
     const startedMs = nowMs();

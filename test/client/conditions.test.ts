@@ -1,5 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction; nobody awaits it.
-/** A write never runs without its condition, even if that is spelled as for `openStore`. */
+/** A write respects a condition in `openStore`'s spelling, or warns that it cannot. */
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { kvNamespace } from '../../client/entries/kv.ts';
@@ -91,12 +91,13 @@ test.each<Name>(['put', 'touch', 'delete', 'range', 'increment', 'txn'])(
   },
 );
 
-test('a write throws for a condition that it cannot apply', async () => {
-  const fetch = vi.fn();
-  const { tenants, tokens } = connectAdmin({ fetch });
+test('a write warns of a condition that it cannot apply, and runs as released', async () => {
+  const warn = spyOnWarnings();
+  const fetch = async () => Response.json({ name: 'a', id: 'a', revision: 8, state: 'active' });
+  const { tenants } = connectAdmin({ fetch });
   const limiter = rateLimiter(db, { limits: { all: fixedWindow({ limit: 1, per: '1m' }) } });
   const attempts: [string, (options: object) => Promise<unknown>][] = [
-    ...(['range', 'increment', 'txn', 'update', 'transaction'] as const).flatMap((name) =>
+    ...(['range', 'increment', 'txn', 'update'] as const).flatMap((name) =>
       ['if_match', 'if_none_match'].map((condition): (typeof attempts)[number] => [
         condition,
         (options) => writes[name](db, options),
@@ -104,26 +105,34 @@ test('a write throws for a condition that it cannot apply', async () => {
     ),
     ['idempotency_key', (options) => writes.update(db, options)],
     ['kv_fence', (options) => db.delete({ prefix: 'k', ...options })],
-    ['kv_fence', async (options) => db.revert({ key: 'k', at: 1 }, options)],
-    ['kv_fence', async (options) => db.remember('r', () => 1, options)],
+    ['kv_fence', (options) => db.revert({ key: 'k', at: revision }, options)],
+    ['idempotency_key', (options) => db.remember('r', () => 1, options)],
     ['if_none_match', (options) => kvNamespace(db).put('k', '2', options)],
-    ['if_none_match', (options) => tenants.delete('acme', options)],
     ['if_none_match', (options) => tenants.create('acme', {}, options)],
-    ['if_match', (options) => tenants.erase({ id: 'acme' }, options)],
-    ['idempotency_key', (options) => tokens.create('acme', { scope: 'read' }, options)],
-    ['if_match', (options) => tokens.revoke('acme', 'id', options)],
-    ['idempotency_key', (options) => db.leases.grant('10s', options)],
-    ['kv_fence', (options) => db.acquireLock('l', options)],
+    ['idempotency_key', (options) => tenants.update('acme', {}, options)],
+    ['idempotency_key', async (options) => (await db.leases.grant('10s', options)).end()],
     ['kv_fence', (options) => db.withLock('l', () => {}, options)],
-    ['kv_fence', async (options) => db.elect('e', 'a', options)],
+    ['idempotency_key', (options) => db.acquireLock('l', options)],
     ['idempotency_key', (options) => limiter.consume('ann', options)],
     ['kv_fence', (options) => limiter.reset('ann', options)],
   ];
-  for (const [condition, attempt] of attempts)
-    await expect(attempt({ [condition]: 1 })).rejects.toMatchObject(
-      refusal(`cannot apply the condition "${condition}"`),
-    );
-  expect([await isUnchanged(), fetch.mock.calls]).toEqual([true, []]);
+  for (const [condition, attempt] of attempts) {
+    warn.mockClear();
+    await attempt({ [condition]: 1 });
+    expect(warn.mock.calls).toEqual([[expect.stringContaining(`option "${condition}"`)]]);
+  }
+  await expect(writes.transaction(db, { if_match: 1 })).rejects.toMatchObject(refusal('if_match'));
+});
+
+test('a write warns of an idempotency key or a second fence that it cannot send', async () => {
+  const warn = spyOnWarnings();
+  for (const idempotency_key of ['größe', '{"order":1}', 'x'.repeat(256), true])
+    await writes.increment(db, { idempotency_key });
+  for (const idempotency_key of ['b', 'c'])
+    await writes.increment(db, { once: 'a', idempotency_key });
+  await writes.increment(db.heldLock(await db.acquireLock('l')), { kv_fence: 'other=1' });
+  expect((await db.get('k'))?.text()).toBe('7');
+  expect(warn).toHaveBeenCalledTimes(3);
 });
 
 test("a tenant's update sends if_match", async () => {
@@ -140,8 +149,6 @@ test('two spellings of a condition must agree', async () => {
     { ifRevision: revision, if_match: revision + 1 },
     { ifRevision: revision, if_none_match: '*' },
     { ifRevision: 0, if_match: '*' },
-    { once: 'a', idempotency_key: 'b' },
-    { kv_fence: 'other=1' },
   ])
     await expect(writes.put(held, options)).rejects.toMatchObject(refusal('conflicts with'));
   expect(await isUnchanged()).toBe(true);
