@@ -1,6 +1,7 @@
 /** Runs one scenario on one build. */
 
 import type { ConnectOptions } from '../../../client/index.ts';
+import { memberPaths } from '../../../src/common/protocol/member.ts';
 import { sleep } from '../../../src/common/runtime/clock.ts';
 import type { QuorateEnv } from '../../../src/embed/open-store.ts';
 import type { Build } from './build.ts';
@@ -59,8 +60,9 @@ function endOf(program: Promise<unknown>) {
 function envOf(now: { readonly site: Site; readonly gateway: Gateway }): QuorateEnv {
   const get = (name: DurableObjectId, options?: object) => ({
     async fetch(url: string, init?: RequestInit) {
-      const isLost = now.gateway.losesReply;
-      now.gateway.losesReply = false;
+      // Nothing waits for a wake call, so losing its reply would spare the request.
+      const isLost = now.gateway.losesReply && url !== memberPaths.nothing;
+      if (isLost) now.gateway.losesReply = false;
       const reply = await now.site.env.RAFT_NODE.get(name, options).fetch(url, init);
       if (!isLost) return reply;
       throw Object.assign(new Error('Network connection lost.'), { retryable: true });
