@@ -1,15 +1,22 @@
 /** The pages of `/docs`: their groups, and links to pages that have moved. */
-import { globSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { chaptersOf, idOf, searchChapters } from '../../console/reference/book.ts';
 import { movedPages, redirectOf } from '../../console/reference/moved-pages.ts';
 import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
 
-/** The pages of 0.1.0. Never remove a name: add it to `movedPages` instead. */
-const released = `running console client recipes cli customers tenants own-worker operations backups
-  upgrades from-etcd clients kubernetes compatibility own-machines rest limits benchmarks metrics
-  tracing wide-area testing architecture consensus-rules`.split(/\s+/);
+/**
+ * Each line has a page and the sections that it has had in any release. Never remove one: add it to
+ * `movedPages` instead.
+ */
+const released = readFileSync(`${import.meta.dirname}/released-sections.txt`, 'utf8')
+  .trim()
+  .split(/\r?\n/)
+  .flatMap((line) => {
+    const [page = '', ...paths] = line.split(' ');
+    return ['', ...paths].map((path) => ({ page, path }));
+  });
 
 const pages = readDocsPages();
 const names = pages.map(({ name }) => name);
@@ -17,9 +24,9 @@ const headings = new Map(
   pages.map(({ name, text }) => [name, ['', ...(text.match(/(?<=^#+ ).+/gm) ?? []).map(idOf)]]),
 );
 
-test('every released page name still leads to a page', () => {
-  const isBroken = (page: string) => !names.includes(redirectOf({ page, path: '' })?.page ?? page);
-  expect([...released, ...Object.keys(movedPages)].filter(isBroken)).toEqual([]);
+test('every released page and section still leads to one that exists', () => {
+  expect(released.length).toBeGreaterThan(700);
+  expect(released.filter((link) => !isServed(redirectOf(link) ?? link))).toEqual([]);
 });
 
 /** Whether `/docs` has this section, or this page if `path` is empty. */
