@@ -89,7 +89,7 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
           ) : (
             <p class="lead">
               Enter an operator token or the deployment’s API_TOKEN. If the deployment has none yet,{' '}
-              <a class="link" href="../docs/#/installation/require-a-token">
+              <a class="link" href="../docs/#/access/">
                 set API_TOKEN
               </a>{' '}
               first.

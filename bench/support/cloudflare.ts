@@ -26,7 +26,7 @@ export const idealDelays: Delays = {
   bucketMs: assumed.nearBucketMs,
 };
 
-/** Each start has one public measurement, which docs/reference/measurements.md names. */
+/** Each start has one public measurement, which docs/reference/benchmarks.md names. */
 export const reportedDelays: Delays = { ...idealDelays, wakeMs: assumed.wakeMs, createMs: 1_400 };
 
 /** The `request.cf` of a visitor in each region. */

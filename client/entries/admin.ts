@@ -1,5 +1,5 @@
 /**
- * `quorate-client/admin` manages tenants and their API tokens (docs/develop/backend.md). Settings and results
+ * `quorate-client/admin` manages tenants and their API tokens (docs/reference/client-reference.md). Settings and results
  * have the field names of the HTTP API.
  *
  *   const admin = connectAdmin('https://kv.example.com', { token });

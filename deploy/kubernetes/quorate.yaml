@@ -10,7 +10,7 @@ spec:
   # No node is ready until all three have created the cluster.
   podManagementPolicy: Parallel
   # With that policy, a rolling update would stop a node even while another one is down.
-  # To apply a change, see "Upgrade on Kubernetes" in docs/operate/upgrades.md.
+  # To apply a change, see "Upgrade on Kubernetes" in docs/operate/managing-nodes.md.
   updateStrategy:
     type: OnDelete
     # Clears the default of an existing StatefulSet, which Kubernetes rejects with OnDelete.

@@ -1,5 +1,5 @@
 /**
- * A Worker that calls a separate Quorate Worker through a service binding. See docs/start/own-worker.md.
+ * A Worker that calls a separate Quorate Worker through a service binding. See docs/reference/worker.md.
  */
 import { connect } from 'quorate/client';
 

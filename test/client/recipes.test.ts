@@ -53,9 +53,9 @@ test.each([['the first program', first] as const, ...recipes, ...guideExamples])
   },
 );
 
-test('the program in installation.md receives the first change after it starts', async () => {
+test('the program in self-hosting.md receives the first change after it starts', async () => {
   const [, code = ''] =
-    /```js\n([\s\S]*?)```/.exec(readFileSync('docs/start/installation.md', 'utf8')) ?? [];
+    /```js\n([\s\S]*?)```/.exec(readFileSync('docs/operate/self-hosting.md', 'utf8')) ?? [];
   const [imports, , connecting, ...lines] = code.split('\n');
   expect([imports, connecting]).toEqual([
     "import { connect } from 'quorate';",

@@ -75,7 +75,6 @@ it('both pages use one server, whose console shows three members', async () => {
     'npm install',
     wranglerDev,
     `KV=${KV}`,
-    failover,
   ]);
   const server = runInTerminal('npm start', { PORT: port, DATA_DIR: temporaryDirectory() });
   await expect.poll(() => server.stdout + server.stderr, slow).toContain(`is listening on ${KV}`);
@@ -118,7 +117,9 @@ it('the failover example elects another leader, loses nothing and cleans up', as
   const example = runInTerminal(failover, { TMPDIR, API_TOKEN: 'unrelated' });
   expect((await example.closed)[0], example.stderr).toBe(0);
   const general = (text: string) => text.replace(/\b(\d+|[abc])\b/g, '_');
-  expect(general(example.stdout)).toContain(general(blocks.at(-1)?.shown || 'missing'));
+  const page = readFileSync('docs/operate/self-hosting.md', 'utf8');
+  const shown = /^npm run example:failover\n```\n\n```text\n([^`]+)/m.exec(page)?.[1];
+  expect(general(example.stdout)).toContain(general(shown ?? 'missing'));
   expect(new Set(example.stdout.match(/Node . is the/g)).size).toBe(2);
   await expectCleanedUp(TMPDIR);
 });

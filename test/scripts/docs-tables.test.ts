@@ -9,8 +9,8 @@ test.each(pagesWithTables())('$path is up to date; if not, run npm run gen', asy
   expect(text).toBe(await withFreshTables(text));
 });
 
-test('etcd-flags.md describes only flags that its generated list has', () => {
-  const page = readFileSync('docs/etcd/etcd-flags.md', 'utf8');
+test('compatibility.md describes only flags that its generated list has', () => {
+  const page = readFileSync('docs/etcd/compatibility.md', 'utf8');
   const flagsIn = (lines: RegExp) =>
     page
       .match(lines)

@@ -1,5 +1,5 @@
 /**
- * The figures about Cloudflare that the manual and the benchmarks assume. docs/reference/measurements.md names
+ * The figures about Cloudflare that the manual and the benchmarks assume. docs/reference/benchmarks.md names
  * their sources.
  *
  * The round-trip times are from Microsoft, "Azure network round-trip latency statistics",

@@ -1,4 +1,4 @@
-/** Every way in which a request can fail, as in docs/reference/client-behavior.md and proxies.md. */
+/** Every way in which a request can fail, as in docs/reference/client-reference.md. */
 import { hang, lost, problem, type Responder, refused } from '../fake.ts';
 
 export const page =

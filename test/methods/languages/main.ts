@@ -1,6 +1,6 @@
 /**
  * Other people's tools against `npm start`: the linters, three generated clients, and the code of
- * docs/develop/other-languages.md. .ci/languages installs the tools, and runs this file.
+ * docs/reference/rest.md. .ci/languages installs the tools, and runs this file.
  */
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
@@ -30,7 +30,7 @@ let server: ChildProcess;
 const readForServer = (...path: string[]) =>
   readFileSync(join(...path), 'utf8').replaceAll('http://127.0.0.1:8787', url);
 const save = (name: string, text: string) => writeFileSync(join(cwd, name), text);
-const page = readForServer(root, 'docs', 'develop', 'other-languages.md');
+const page = readForServer(root, 'docs', 'reference', 'rest.md');
 
 function blockOf(language: string, index = 0): string {
   const blocks = [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms'))];

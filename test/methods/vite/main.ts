@@ -72,7 +72,7 @@ async function createProject(files: string[], packages: Record<string, string>):
   write('.dev.vars', 'QUORATE_API_TOKEN=sesame');
   write('worker.ts', codeBlock('docs/develop/worker-recipes.md', 'worker.ts'));
   for (const name of files) {
-    const page = name === 'cloudflare.config.ts' ? 'reference/configuration' : 'start/own-worker';
+    const page = name === 'wrangler.jsonc' ? 'start/own-worker' : 'reference/worker';
     write(name, codeBlock(`docs/${page}.md`, name));
   }
   return project;
