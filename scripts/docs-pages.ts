@@ -1,4 +1,4 @@
-/** The pages that `/docs` shows. The README's list of pages decides their order and their groups. */
+/** The pages that `/docs` shows. docs/README.md decides their order and their groups. */
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { movedPages } from '../console/reference/moved-pages.ts';
@@ -12,23 +12,13 @@ interface ListedPage {
   readonly group: string;
 }
 
-/**
- * Reads the section "Documentation" or "Pages". A group starts at a `###` heading, or at a list item
- * or table row that begins with bold text. The links to docs/ that follow are its pages.
- */
-export function listedPages(readme: string): ListedPage[] {
-  const [, rest = ''] = readme.split(/^## (?:Documentation|Pages)\r?$/m);
-  const [section = ''] = rest.split(/^## /m);
-  const parts = /^### (.+)|^[-*|] +\*\*(.+?):?\*\*|\]\(docs\/(\w+)\/([\w-]+)\.md/gm;
-  const pages = new Map<string, ListedPage>();
-  let group: string | undefined;
-  for (const [, heading, label, directory = '', name] of section.matchAll(parts)) {
-    group = heading ?? label ?? group;
-    if (name && group && !pages.has(name)) pages.set(name, { name, directory, group });
-  }
-  if (pages.size === 0)
-    throw new Error('README.md needs a "Documentation" section with groups of links to docs/');
-  return [...pages.values()];
+/** Each `##` heading of the index starts a group, and each list item starts with a link to a page. */
+export function listedPages(index: string): ListedPage[] {
+  return index.split(/^## /m).flatMap((section) => {
+    const [group = ''] = section.split(/\r?\n/);
+    const links = section.matchAll(/^(?:-|\d+\.) \[[^\]]+\]\((\w+)\/([a-z-]+)\.md\)/gm);
+    return [...links].map(([, directory = '', name = '']) => ({ name, directory, group }));
+  });
 }
 
 interface DocsPage extends ListedPage {
@@ -39,7 +29,7 @@ interface DocsPage extends ListedPage {
 }
 
 export function readDocsPages(): DocsPage[] {
-  const pages = listedPages(readFileSync(join(root, 'README.md'), 'utf8'));
+  const pages = listedPages(readFileSync(join(root, 'docs', 'README.md'), 'utf8'));
   return pages.map((page) => {
     const source = readFileSync(join(root, 'docs', page.directory, `${page.name}.md`), 'utf8');
     const text = withFlatLinks(source.replace(/^<!--.*-->\r?\n/gm, ''), page.directory, pages);

@@ -5,7 +5,7 @@ export interface Chapter {
   /** The name that links use, without `.md`. */
   readonly name: string;
   readonly title: string;
-  /** Its group in the README's list of pages. */
+  /** Its group in docs/README.md. */
   readonly group: string;
   readonly tokens: TokensList;
   readonly sections: readonly Section[];

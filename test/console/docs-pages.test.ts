@@ -45,8 +45,8 @@ test('every redirect leads to a section that exists, and hides none', () => {
   expect(wrong).toEqual([]);
 });
 
-test('the README lists every page, and no two pages share a name', () => {
-  const files = globSync('docs/**/*.md').filter((file) => !file.includes('decisions'));
+test('the index lists every page, and no two pages share a name', () => {
+  const files = globSync('docs/*/**/*.md').filter((file) => !file.includes('decisions'));
   expect(files.map((file) => basename(file, '.md')).sort()).toEqual(names.toSorted());
 });
 
@@ -81,16 +81,24 @@ test.each([
   expect(redirectOf({ page, path }, moved)).toEqual(target);
 });
 
-test.each([
-  '- **Start:** [a](~a.md), [the\n  b](~b.md#x)\n- **More**: [c](~c.md), [a](~a.md)',
-  '| Topic | Pages |\n|---|---|\n| **Start** | [a](~a.md), [b](~b.md) |\n| **More** | [c](~c.md) |',
-  '### Start\n- [a](~a.md)\n- [b](~b.md)\n### More\n- [c](~c.md), [core](src/README.md)',
-])('pages are grouped as the README lists them: %j', (list) => {
-  // These pages do not exist, so `~` hides them from the check for broken references.
-  const readme = `[x](~x.md)\n## Documentation\n\n${list}\n## License\n[y](~y.md)`;
-  expect(listedPages(readme.replaceAll('~', 'docs/x/'))).toEqual([
+test.each(['\n', '\r\n'])('pages are grouped as the index lists them, with %j', (newline) => {
+  const index = [
+    'See [y](x/y.md).',
+    '## Start',
+    '1. [a](x/a.md): see also [c](x/c.md)',
+    '- [b](x/b.md)',
+    '## More',
+    '- [c](x/c.md)',
+    '- [Decisions](decisions/README.md)',
+  ];
+  expect(listedPages(index.join(newline))).toEqual([
     { name: 'a', directory: 'x', group: 'Start' },
     { name: 'b', directory: 'x', group: 'Start' },
     { name: 'c', directory: 'x', group: 'More' },
   ]);
+});
+
+test('each page before the deployment ends with a link to the next', () => {
+  const links = pages.slice(0, 4).map(({ text }) => /\(([\w-]+)\.md\)\.\s*$/.exec(text)?.[1]);
+  expect(links).toEqual(names.slice(1, 5));
 });

@@ -313,10 +313,12 @@ function createProject({ example, page }: { example?: string; page?: string }): 
   return project;
 }
 
-function saveCodeBlocks(page: string, project: string): void {
+const testingPage = 'docs/start/testing-your-code.md';
+
+function saveCodeBlocks(page: string, project: string, only?: readonly string[]): void {
   const markdown = readFileSync(join(root, page), 'utf8');
   for (const [, name = '', text = ''] of markdown.matchAll(/^`([\w.]+)`:\n\n```\w+\n(.*?)^```/gms))
-    writeFileSync(join(project, name), text);
+    if (!only || only.includes(name)) writeFileSync(join(project, name), text);
 }
 
 async function runVitest(cwd: string, ...filters: string[]): Promise<string> {
@@ -351,22 +353,26 @@ describe('the package quorate', () => {
     await compileWorker(empty, 'own.ts', 'sessions.ts', 'worker.ts');
   });
 
-  it('contains the manual that its README links to', () => {
+  it('contains the manual that its README and index link to', () => {
     const installed = join(serverDir, 'node_modules', 'quorate');
-    const links =
-      readFileSync(join(installed, 'README.md'), 'utf8').match(/(?<=\]\()(?!https:)[^#)]+/g) ?? [];
+    const links = ['.', 'docs'].flatMap((directory) => {
+      const page = readFileSync(join(installed, directory, 'README.md'), 'utf8');
+      return (page.match(/(?<=\]\()(?!https:)[^#)]+/g) ?? []).map((link) => join(directory, link));
+    });
     expect(links.length).toBeGreaterThan(30);
     expect(links.filter((link) => !existsSync(join(installed, link)))).toEqual([]);
   });
 
   it('works in the Worker of docs/start/own-worker.md, whose test passes', async () => {
     const project = createProject({ page: 'start/own-worker.md' });
+    saveCodeBlocks(testingPage, project, ['vitest.config.mts', 'worker.test.ts']);
     appendFileSync(join(project, 'worker.test.ts'), honoTest);
     expect(await runVitest(project)).toContain('2 passed');
   });
 
   it('works in the session Worker, and in the Worker of the README', async () => {
     const project = createProject({ page: 'start/own-worker.md' });
+    saveCodeBlocks(testingPage, project, ['vitest.config.mts', 'worker.test.ts']);
     writeFileSync(join(project, 'worker.ts'), sessionWorker());
     writeFileSync(join(project, 'readme.ts'), workerIn('README.md'));
     writeFileSync(join(project, 'worker.test.ts'), readmeWorkerTest);
@@ -452,7 +458,8 @@ describe('the package quorate', () => {
     writeFileSync(worker, readFileSync(worker, 'utf8').replace('export default app', extended));
     cpSync(join(import.meta.dirname, 'customer-recipes.js'), join(project, 'recipes.test.js'));
     await compileWorker(project, 'recipes.ts', '--skipLibCheck');
-    expect(await runVitest(project)).toContain('16 passed');
+    saveCodeBlocks(testingPage, project, ['customers.test.ts']);
+    expect(await runVitest(project)).toContain('17 passed');
   });
 
   it.skipIf(isBrowserMissing)(
@@ -465,9 +472,9 @@ describe('the package quorate', () => {
     300_000,
   );
 
-  it('passes the tests of docs/develop/testing-your-code.md', async () => {
+  it('passes the tests of docs/develop/client.md', async () => {
     const project = createProject({
-      page: 'develop/testing-your-code.md',
+      page: 'develop/client.md',
       example: 'service-binding',
     });
     expect(await runVitest(project, 'binding.test')).toContain('1 passed');
