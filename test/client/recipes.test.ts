@@ -19,7 +19,7 @@ test('the page has a recipe under each heading', () => {
   expect(recipes.length).toBe(page.match(/^## /gm)?.length);
   expect(recipes.length).toBeGreaterThan(7);
   expect(imports).toBe("import { Conflict, connect } from 'quorate-client';");
-  expect(connecting).toBe("const db = connect('http://127.0.0.1:2379');");
+  expect(connecting).toBe("const db = connect('http://127.0.0.1:8787');");
 });
 
 const first = program.split('\n').slice(2).join('\n');

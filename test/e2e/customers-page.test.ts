@@ -1,6 +1,6 @@
 // @module-tag long
 /**
- * Runs the steps in docs/operate/tenants.md against a service that is started as the page describes.
+ * Runs the steps in docs/operate/tenants.md against a service that requires a token.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -10,18 +10,20 @@ import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import { withServer } from '../support/server.ts';
 
-const [page = ''] =
-  /^## Give a customer.*?^## /ms.exec(readFileSync('docs/operate/tenants.md', 'utf8')) ?? [];
-const blocks = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = '']) => block);
+function firstBlock(page: string, heading: string): string {
+  const [, section = ''] = readFileSync(`docs/operate/${page}.md`, 'utf8').split(`## ${heading}\n`);
+  return /^```sh\n(.*?)^```/ms.exec(section)?.[1] ?? expect.fail(`no commands in "${heading}"`);
+}
 
 it('the steps in docs/operate/tenants.md create a tenant, write to it and delete it', async () => {
-  const [start = '', ...rest] = blocks;
-  expect(start).toContain('export OPEN_TENANTS=false\nquorate serve\n');
+  const steps = ['Create a tenant', 'Give a customer a token', 'Delete a tenant'];
+  const variables = firstBlock('operations', 'Connect to a deployment');
   const env = { API_TOKEN: 's3cret', OPEN_TENANTS: 'false' };
   await withServer({ members: 3, env }, async ({ url }) => {
     const cwd = mkdtempSync(join(tmpdir(), 'quorate-page-'));
-    // The port that the page uses may be taken.
-    const script = rest.join('').replace('http://127.0.0.1:2379', url);
+    const script =
+      variables.replace(/https:\S+/, url) +
+      steps.map((step) => firstBlock('tenants', step)).join('');
     try {
       const { stdout } = await promisify(execFile)('bash', ['-euc', script], {
         cwd,
