@@ -26,7 +26,7 @@ export interface Counter {
   readonly created: boolean;
   /** The leader's estimate of the milliseconds until the key expires, or null if it has no TTL. */
   readonly resetsInMs: number | null;
-  /** The store's revision after the increment. */
+  /** The tenant's revision after the increment. */
   readonly revision: number;
 }
 

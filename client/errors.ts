@@ -31,7 +31,7 @@ export type ClientCode =
   /** The work of `remember` took longer than `timeout`. It may still be running. */
   | 'work-timeout'
   /**
-   * The store was restored to an older state than a watch or session has seen, or was emptied or
+   * The tenant was restored to an older state than a watch or session has seen, or was emptied or
    * created again during a watch or a list. Read the keys again.
    */
   | 'history-replaced';

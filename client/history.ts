@@ -110,7 +110,7 @@ export interface Reverted {
   readonly deleted: number;
   /** The number of keys that differ but were left unchanged because of their leases. */
   readonly leased: number;
-  /** The store's revision after the revert, or at the time of the dry run. */
+  /** The tenant's revision after the revert, or at the time of the dry run. */
   readonly revision: number;
   /** How a move from Workers KV affects the revert. */
   readonly warning?: string | undefined;

@@ -40,7 +40,7 @@ import { type RememberOptions, remember, type Work } from './remember.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import { type Change, watch } from './watch.ts';
 
-/** A connection to one store. `connect` creates it. */
+/** A connection to one tenant. `connect` creates it. */
 export class Client extends Keys {
   /** Grants and lists leases. */
   readonly leases: Leases;

@@ -77,7 +77,7 @@ export interface WriteOptions extends CallOptions {
   /**
    * Sends an idempotency key, so that the write can be retried safely when its outcome is unknown.
    * `ifRevision` implies this. Pass a string to use your own key. A key is remembered for at least
-   * 90 seconds, and for 24 hours if it is among the store's latest 65,536 and no write needs its space.
+   * 90 seconds, and for 24 hours if it is among the tenant's latest 65,536 and no write needs its space.
    */
   readonly once?: boolean | string | undefined;
 }

@@ -217,7 +217,7 @@ export class Leases {
   }
 
   /**
-   * Lists the store's leases. With `keys: true`, each lease includes its first 100 keys.
+   * Lists the tenant's leases. With `keys: true`, each lease includes its first 100 keys.
    *
    * @example
    * for (const { id, ttl, keys } of await db.leases.list({ keys: true })) console.log(id, ttl, keys);

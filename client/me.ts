@@ -5,7 +5,7 @@ import type { Range } from './query.ts';
 import { dateOf } from './time.ts';
 
 export interface Me {
-  /** The store's name. */
+  /** The tenant's name. */
   readonly tenant: string;
   /** `operator`, `user:NAME`, `token:NAME`, or empty for a client without a token. */
   readonly who: string;

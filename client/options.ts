@@ -11,11 +11,11 @@ import { type Duration, msOf } from './time.ts';
 export interface ConnectOptions {
   /**
    * An API token, a JWT or the deployment's `API_TOKEN`. A function is called before each request.
-   * A store from `openStore` does not check the token.
+   * `openStore` does not check the token.
    */
   readonly token?: string | undefined | (() => string | undefined | Promise<string | undefined>);
   /**
-   * The store's name, as an alternative to `/t/{tenant}` in the URL. Default: the store of the
+   * The tenant's name, as an alternative to `/t/{tenant}` in the URL. Default: the tenant of the
    * URL or the token.
    */
   readonly tenant?: string | undefined;
@@ -43,7 +43,7 @@ export interface ConnectOptions {
   readonly cf?: unknown;
   /**
    * In a Worker, pass `(work) => ctx.waitUntil(work)`. Work under a lock or in `remember` can then
-   * continue for up to 30 s after the response, or after the visitor has disconnected. A store from
+   * continue for up to 30 s after the response, or after the visitor has disconnected. A tenant from
    * `openStore` does not need it.
    */
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;

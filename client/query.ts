@@ -45,7 +45,7 @@ export interface ReadOptions extends CallOptions {
   readonly consistency?: 'linearizable' | 'serializable' | 'session' | undefined;
   /** The maximum age of the data in a `serializable` read. */
   readonly maxStaleness?: Duration | undefined;
-  /** Which member serves the read. The default depends on the store's `replicas` and `local_reads`. */
+  /** Which member serves the read. The default depends on the tenant's `replicas` and `local_reads`. */
   readonly via?: 'leader' | 'nearest' | 'follower' | undefined;
 }
 

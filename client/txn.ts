@@ -113,7 +113,7 @@ export interface TxnResponse<Result> {
   succeeded: boolean;
   /** Set with `all_or_nothing`. If true, `succeeded` is false and `results` has only the increments. */
   exceeded?: boolean;
-  /** The store's revision after the transaction. */
+  /** The tenant's revision after the transaction. */
   revision: number;
 }
 

@@ -165,7 +165,7 @@ export const movedPages: Readonly<Record<string, string>> = {
   'own-worker#access-the-store': 'worker#openstore',
   'own-worker#build-with-vite': 'worker#build-with-vite',
   'own-worker#configure-and-deploy': 'worker#wrangler-settings',
-  'own-worker#open-a-store-by-its-id': 'worker#open-a-store-by-its-id',
+  'own-worker#open-a-store-by-its-id': 'worker#open-a-tenant-by-its-id',
   'own-worker#quorate-in-your-worker': 'own-worker#embed-quorate-in-your-worker',
   'own-worker#restrict-a-signed-in-user': 'worker#restrict-a-signed-in-user',
   'own-worker#serve-the-http-api': 'worker#serve-the-http-api',
@@ -230,7 +230,7 @@ export const movedPages: Readonly<Record<string, string>> = {
   'tenant-rules#backup-files': 'backups#backup-files',
   'tenant-rules#default-history': 'tenants#history',
   'tenant-rules#grants': 'worker#restrict-a-signed-in-user',
-  'tenant-rules#ids': 'worker#open-a-store-by-its-id',
+  'tenant-rules#ids': 'worker#open-a-tenant-by-its-id',
   'tenant-rules#quota': 'tenants#what-counts-toward-the-quota',
   'tenant-rules#restores': 'backups#special-cases',
   'tenant-rules#reused-names': 'tenants#reuse-a-name',
@@ -301,6 +301,7 @@ export const movedPages: Readonly<Record<string, string>> = {
   'upgrades#what-changes-in-020': 'older-versions#upgrading-from-010',
   'upgrades#while-clients-or-nodes-still-run-070': 'older-versions#upgrading-from-070',
   'wide-area#how-long-a-lost-leader-is-missed': 'wide-area#failover-time',
+  'wide-area#speed-up-a-sleeping-store': 'wide-area#speed-up-a-sleeping-tenant',
   'wide-area#what-a-write-or-a-read-takes': 'wide-area#request-latency',
 };
 

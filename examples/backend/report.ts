@@ -7,7 +7,7 @@ import type { Admin } from 'quorate/client/admin';
  */
 export async function writeDailyReport(db: Client, admin: Admin, time: Date): Promise<void> {
   const key = `reports/${time.toISOString().slice(0, 10)}`;
-  await db.withLock('daily-report', async (lock) => {
+  await db.withLock('locks/daily-report', async (lock) => {
     if (await db.get(key)) return;
     const report = { customers: 0, bytes: 0 };
     for await (const { usage } of admin.tenants.list({ label: 'customer', signal: lock.signal })) {

@@ -1,4 +1,4 @@
-/** A service with a store for each customer, from sign-up to erasure. See docs/start/customers.md. */
+/** A service with a tenant for each customer, from sign-up to erasure. See docs/start/customers.md. */
 import { type Context, Hono, type MiddlewareHandler } from 'hono';
 import { deleteCookie, setCookie } from 'hono/cookie';
 import { HTTPException } from 'hono/http-exception';
@@ -37,7 +37,7 @@ async function bodyOf<T>(c: Context<Env>, schema: v.GenericSchema<T>): Promise<T
   return body.output;
 }
 
-/** `cf` places a new store near the visitor. */
+/** `cf` places a new tenant near the visitor. */
 const tenants = (c: Context<Env>) => connectAdmin(openStore(c.env), { cf: c.req.raw.cf }).tenants;
 const customer = (c: Context<Env>) => ({ id: c.var.jwtPayload.storeId });
 
@@ -78,7 +78,7 @@ app.use('/my/*', onlyThisSite, (c, next) =>
   jwt({ secret: c.env.SESSION_SECRET, alg: 'HS256', cookie: 'session' })(c, next),
 );
 
-/** Once the operator has given a store a label, `create` throws, and the error has the tenant. */
+/** Once the operator has given a tenant a label, `create` throws, and the error has the tenant. */
 function existingTenant(error: unknown): Tenant {
   if (error instanceof QuorateError && error.code === 'tenant-exists' && error.details.tenant)
     return error.details.tenant as Tenant;
@@ -86,7 +86,7 @@ function existingTenant(error: unknown): Tenant {
 }
 
 /**
- * The same key always leads to the same store, so a repetition only signs the customer in.
+ * The same key always leads to the same tenant, so a repetition only signs the customer in.
  * The key may come from the body because it is a secret. A user ID must come from a token that you have verified.
  */
 app.post('/signup', async (c) => {
@@ -152,7 +152,7 @@ app.delete('/my/account', async (c) => {
   return c.body(null, isComplete ? 204 : 202);
 });
 
-/** This reads only the registry. Listing the balances would wake every store. */
+/** This reads only the registry. Listing the balances would wake every tenant. */
 app.get('/admin/customers', async (c) => {
   const customers = [];
   for await (const { id, origin, name, state, regions, usage } of tenants(c).list())

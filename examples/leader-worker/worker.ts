@@ -1,7 +1,7 @@
 /**
  * A worker that does its job only while it is the elected leader. Start as many as you like.
  *
- *   node examples/leader-worker/worker.ts --name a [--stall 15] [--ttl 5] [--election example-worker]
+ *   node examples/leader-worker/worker.ts --name a [--stall 15] [--ttl 5] [--election locks/example-worker]
  *
  *   --stall  freezes the process once for this many seconds, right before it sends a write
  *   KV_URL, API_TOKEN: the URL of the service, and its token
@@ -23,7 +23,7 @@ export interface Report {
 const { values } = parseArgs({
   options: {
     name: { type: 'string', default: `worker-${process.pid}` },
-    election: { type: 'string', default: 'example-worker' },
+    election: { type: 'string', default: 'locks/example-worker' },
     ttl: { type: 'string', default: '5' },
     stall: { type: 'string', default: '0' },
   },

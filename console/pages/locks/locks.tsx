@@ -286,7 +286,9 @@ function NoLocks(props: { readonly tenant: string; readonly mayTake: boolean }):
   return (
     <>
       <p class="lead">No locks are held. A lock appears here as soon as a client acquires it.</p>
-      {props.mayTake && <Curl url={`${url}/v1/locks/job`} body={{ ttl: '60s', owner: 'me' }} />}
+      {props.mayTake && (
+        <Curl url={`${url}/v1/locks/locks/job`} body={{ ttl: '60s', owner: 'me' }} />
+      )}
     </>
   );
 }

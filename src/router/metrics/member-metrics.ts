@@ -40,7 +40,7 @@ const gauges: readonly MetricSpec<MemberStatus>[] = [
     'Size of the database, including the Raft log.',
     'databaseBytes',
   ],
-  ['etcd_debugging_mvcc_current_revision', 'Current revision of the store.', 'revision'],
+  ['etcd_debugging_mvcc_current_revision', 'Current revision of the tenant.', 'revision'],
   ['etcd_debugging_mvcc_compact_revision', 'Revision of the last compaction.', 'compactRevision'],
   [
     'etcd_debugging_mvcc_watch_stream_total',
