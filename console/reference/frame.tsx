@@ -23,7 +23,6 @@ import { SignIn } from '../sign-in.tsx';
 import { type BookPage, chaptersOf } from './book.ts';
 import { ChapterPage } from './chapter.tsx';
 import { readDescription } from './document.ts';
-import { redirectOf } from './moved-pages.ts';
 import { routeTo, Sidebar } from './sidebar.tsx';
 import { Start } from './start.tsx';
 
@@ -32,14 +31,17 @@ const CallPage = onDemand(async () => (await import('./call.tsx')).CallPage);
 const loadManual = async (signal: AbortSignal) =>
   chaptersOf(await fetchJson<BookPage[]>(`${root}/docs/book.json`, { signal }));
 
+/** The table of redirects is large, so only a link to an unknown section loads it. */
+async function followRedirect(): Promise<void> {
+  const { redirectOf } = await import('./moved-pages.ts');
+  const redirect = redirectOf(route.value);
+  if (redirect) navigate(redirect, 'replace');
+}
+
 export function Reference(): JSX.Element {
   const { data, fault } = useQuery(readDescription, []);
   const { data: chapters, fault: chaptersError } = useQuery(loadManual, []);
-  const redirect = redirectOf(route.value);
-  const { tenant, page } = { ...route.value, ...redirect };
-  useEffect(() => {
-    if (redirect) navigate(redirect, 'replace');
-  });
+  const { tenant, page, path } = route.value;
   const call = data?.groups
     .flatMap(({ calls }) => calls)
     .find((operation) => operation.operationId === page);
@@ -53,6 +55,10 @@ export function Reference(): JSX.Element {
   const isKnown = call ?? chapters ?? chaptersError;
   // A phone has room for either the table of contents or the chosen page.
   const isChosen = page !== 'start' && page !== 'guide';
+  useEffect(() => {
+    const exists = chapter?.name === page && chapter.sections.some(({ id }) => id === path);
+    if (chapter && isChosen && !exists) followRedirect().catch(console.error);
+  }, [chapter, page, path, isChosen]);
   useShortcuts([
     { key: '?', description: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
   ]);

@@ -67,6 +67,19 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     expect(await kept.text()).toBe('from the reference');
   });
 
+  it.each([
+    ['proxies/', 'Proxies and changing tokens'],
+    ['measurements/counters', 'Counters'],
+    ['own-worker/build-with-vite', 'Build with Vite'],
+    ['deploy/deploy', 'Deploy Quorate by itself'],
+  ])('leads the released link %s to its section', async (link, name) => {
+    await withPage(browser, `${server.url}/docs/#/${link}`, async (page) => {
+      const heading = page.getByRole('heading', { name, exact: true });
+      const distance = async () => Math.abs((await heading.boundingBox())?.y ?? Infinity);
+      await expect.poll(distance).toBeLessThan(page.viewportSize()?.height ?? 0);
+    });
+  });
+
   it('has the guide, whose pages link to each other, and searches it', async () => {
     const response = await fetch(`${server.url}/docs/book.json`);
     const chapters = (await response.json()) as { title: string; group: string }[];
