@@ -43,7 +43,7 @@ export interface ConnectOptions {
   readonly cf?: unknown;
   /**
    * In a Worker, pass `(work) => ctx.waitUntil(work)`. Work under a lock or in `remember` can then
-   * continue for up to 30 s after the response, or after the visitor has disconnected. A tenant from
+   * continue for up to 30 s after the response, or after the visitor has disconnected. A client of
    * `openStore` does not need it.
    */
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;

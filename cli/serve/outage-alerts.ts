@@ -1,5 +1,5 @@
 /**
- * Decides when a node announces that other nodes are down, and that they are back (docs/operate/operations.md).
+ * Decides when a node announces that other nodes are down, and that they are back (docs/operate/managing-nodes.md).
  * Idle tenants notice no lost node, and a registry without a quorum runs no job, so this relies on neither.
  * The Worker builds and delivers the message (control/alerts/nodes.ts).
  */

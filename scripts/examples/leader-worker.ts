@@ -58,7 +58,7 @@ async function stopWorker(worker: ChildProcess, signal: NodeJS.Signals): Promise
 
 /** Returns the leader's name, or null if there is no leader or the service is unreachable. */
 async function leader(db: Client): Promise<string | null> {
-  const election = db.elect('example-worker', '');
+  const election = db.elect('locks/example-worker', '');
   return (await election.leader({ timeout: '5s' }).catch(() => null))?.value ?? null;
 }
 

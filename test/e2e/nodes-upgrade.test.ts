@@ -1,6 +1,6 @@
 // @module-tag nightly
 /**
- * Follows docs/operate/upgrades.md on three nodes under load, with `quorate serve` of a release and of this
+ * Follows docs/operate/managing-nodes.md on three nodes under load, with `quorate serve` of a release and of this
  * version. rolling-deploy.test.ts mixes the versions more cheaply, within one process.
  */
 import { execFile } from 'node:child_process';
