@@ -30,7 +30,9 @@ let server: ChildProcess;
 const readForServer = (...path: string[]) =>
   readFileSync(join(...path), 'utf8').replaceAll('http://127.0.0.1:8787', url);
 const save = (name: string, text: string) => writeFileSync(join(cwd, name), text);
-const page = readForServer(root, 'docs', 'reference', 'rest.md');
+const [, page = ''] = readForServer(root, 'docs', 'reference', 'rest.md').split(
+  '## Other languages',
+);
 
 function blockOf(language: string, index = 0): string {
   const blocks = [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms'))];
