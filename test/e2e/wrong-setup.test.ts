@@ -7,7 +7,9 @@ import { build } from 'esbuild';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createTestHarness, type TestHarness } from 'wrangler';
 
-const guide = readFileSync('docs/start/own-worker.md', 'utf8');
+const guide = ['docs/start/own-worker.md', 'docs/reference/worker.md']
+  .map((page) => readFileSync(page, 'utf8'))
+  .join('');
 const blockWith = (text: string) =>
   guide
     .split('```')
