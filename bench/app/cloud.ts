@@ -155,7 +155,7 @@ export class Cloud {
   }
 
   /** The first call decides where an object runs. */
-  private objectOf(binding: string, name: string, region: Region): EmulatedObject {
+  protected objectOf(binding: string, name: string, region: Region): EmulatedObject {
     const known = this.objects.get(`${binding} ${name}`);
     if (known) return known;
     const sql = this.databaseOf(name);

@@ -103,7 +103,11 @@ export async function pastOf(build: Build, given: Conditions): Promise<Past> {
   const known = played.get(build)?.[key];
   if (known) return known;
   const conditions = { ...given, credential } as const;
-  const site = new Site(build.members, conditions, { atMs: epochMs, databases: new Map() });
+  const site = new Site(build.members, conditions, {
+    atMs: epochMs,
+    databases: new Map(),
+    regions: new Map(),
+  });
   const past = { ...(await site.world.settle(play(site, conditions))), ...site.end('COMMIT') };
   played.set(build, { ...played.get(build), [key]: past });
   return past;

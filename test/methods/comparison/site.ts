@@ -2,6 +2,7 @@
 import { Cloud } from '../../../bench/app/cloud.ts';
 import type { EmulatedObject } from '../../../bench/app/object.ts';
 import { EmulatedSql } from '../../../bench/app/storage.ts';
+import type { Region } from '../../../cli/commands/drill/assumed.ts';
 import { plainVariables } from '../../../cli/serving/workerd-config.ts';
 import { ownBindingsName } from '../../../src/common/settings/config.ts';
 import type { QuorateEnv } from '../../../src/embed/open-store.ts';
@@ -16,6 +17,7 @@ import { type SocketOwner, socketMethods } from './sockets.ts';
 export interface Saved {
   readonly atMs: number;
   readonly databases: Map<string, EmulatedSql>;
+  readonly regions: ReadonlyMap<string, Region>;
 }
 
 export const epochMs = Date.UTC(2027, 0, 1, 6);
@@ -41,8 +43,9 @@ export class Site extends Cloud {
   readonly direct: Fetch;
   private readonly worker: Worker;
   private readonly databases: Saved['databases'];
+  private readonly regions: Map<string, Region>;
 
-  constructor(worker: Worker, conditions: Conditions, { atMs, databases }: Saved) {
+  constructor(worker: Worker, conditions: Conditions, { atMs, databases, regions }: Saved) {
     super({
       bundle: () => worker,
       classes: { RAFT_NODE: 'RaftNode' },
@@ -51,6 +54,7 @@ export class Site extends Cloud {
     worker.restart();
     this.worker = worker;
     this.databases = databases;
+    this.regions = new Map(regions);
     this.world.now = atMs;
     // New IDs must differ from the saved ones.
     seedRandomValues(atMs === epochMs ? 1 : 2);
@@ -60,7 +64,14 @@ export class Site extends Cloud {
 
   end(how: 'COMMIT' | 'ROLLBACK'): Saved {
     for (const { sql } of this.objects.values()) sql.exec(how);
-    return { atMs: Math.ceil(this.world.now), databases: this.databases };
+    return { atMs: Math.ceil(this.world.now), databases: this.databases, regions: this.regions };
+  }
+
+  /** A saved object stays in its region, whoever calls it first in this site. */
+  protected override objectOf(binding: string, name: string, hint: Region): EmulatedObject {
+    const region = this.regions.get(name) ?? hint;
+    this.regions.set(name, region);
+    return super.objectOf(binding, name, region);
   }
 
   protected override databaseOf(name: string): EmulatedSql {
