@@ -29,6 +29,10 @@ const objects: Readonly<Record<string, { readonly variable: string; readonly bas
   ResultNotStored: { variable: 'error' },
 };
 
+/** The page's introduction explains reads with a schema, and links to these types, once for all methods. */
+const schemaRead = /^With `schema`, the values? (is|are) parsed and validated/;
+const introduced = ['Key', 'Schema'];
+
 type Signature = Node & Pick<MethodDeclaration, 'name' | 'typeParameters' | 'parameters' | 'type'>;
 
 /** Throws if a method has no example, or a property no description. */
@@ -77,12 +81,13 @@ class Reference {
     // TypeScript needs the special cases first, and readers need them last.
     const common = overloads.filter(({ example }) => example).toReversed();
     if (common.length === 0) throw new Error(`${heading} needs an @example in client/`);
-    const special = overloads.filter(({ example }) => !example);
+    const special = overloads.filter(({ example, text }) => !example && !schemaRead.test(text));
+    const reads = overloads.filter(({ example, text }) => !example && schemaRead.test(text));
     return paragraphs(
       heading,
-      ...[...common, ...special].flatMap(({ text, signature, example }) => [
+      ...[...common, ...special].flatMap(({ text, signature, example }, index) => [
         text,
-        fenced(signature),
+        fenced([signature, ...(index === 0 ? reads.map((read) => read.signature) : [])].join('\n')),
         example && `Example:\n\n${fenced(example)}`,
       ]),
       this.seeAlso(overloads.map(({ signature }) => signature).join()),
@@ -129,7 +134,7 @@ class Reference {
   }
 
   private seeAlso(source: string): string {
-    const names = this.typesIn(source);
+    const names = this.typesIn(source).filter((name) => !introduced.includes(name));
     return names.length > 0 ? `Types: ${names.map(linkTo).join(', ')}` : '';
   }
 
