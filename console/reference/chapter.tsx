@@ -17,12 +17,13 @@ export function ChapterPage({ chapter, next }: ChapterProps): JSX.Element {
   useEffect(() => {
     if (path) document.getElementById(path)?.scrollIntoView();
   }, [path]);
+  const linksToNext = chapter.tokens.some(({ raw }) => raw.startsWith('Next: '));
   return (
     <main class="page ref-chapter">
       {chapter.tokens.map((token, at) => (
         <Block key={at} token={token as MarkedToken} name={chapter.name} />
       ))}
-      {next && (
+      {next && !linksToNext && (
         <p class="ref-next">
           Next: <Link to={`${next.name}.md`}>{next.title}</Link>
         </p>

@@ -3,7 +3,7 @@
  * page.
  */
 import type { JSX } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { useShortcuts } from '../core/keyboard.ts';
 import { defaultTenant, hrefOf, navigate, route } from '../core/route.ts';
 import {
@@ -31,11 +31,15 @@ const CallPage = onDemand(async () => (await import('./call.tsx')).CallPage);
 const loadManual = async (signal: AbortSignal) =>
   chaptersOf(await fetchJson<BookPage[]>(`${root}/docs/book.json`, { signal }));
 
-/** The table of redirects is large, so only a link to an unknown section loads it. */
-async function followRedirect(): Promise<void> {
+/**
+ * Returns whether the link has moved. The table of redirects is large, so only a link to an unknown
+ * section loads it.
+ */
+async function followRedirect(): Promise<boolean> {
   const { redirectOf } = await import('./moved-pages.ts');
   const redirect = redirectOf(route.value);
   if (redirect) navigate(redirect, 'replace');
+  return redirect !== null;
 }
 
 export function Reference(): JSX.Element {
@@ -55,9 +59,14 @@ export function Reference(): JSX.Element {
   const isKnown = call ?? chapters ?? chaptersError;
   // A phone has room for either the table of contents or the chosen page.
   const isChosen = page !== 'start' && page !== 'guide';
+  const [missingPage, setMissingPage] = useState('');
+  const mayHaveMoved = chapter && isChosen && chapter.name !== page && missingPage !== page;
   useEffect(() => {
     const exists = chapter?.name === page && chapter.sections.some(({ id }) => id === path);
-    if (chapter && isChosen && !exists) followRedirect().catch(console.error);
+    if (!chapter || !isChosen || exists) return;
+    void followRedirect()
+      .catch(console.error)
+      .then((hasMoved) => setMissingPage(hasMoved ? '' : page));
   }, [chapter, page, path, isChosen]);
   useShortcuts([
     { key: '?', description: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
@@ -109,7 +118,7 @@ export function Reference(): JSX.Element {
       </header>
       {needsSignIn.value ? (
         <SignIn tenant={tenant} />
-      ) : data && isKnown ? (
+      ) : data && isKnown && !mayHaveMoved ? (
         <div class={isChosen ? 'ref-split has-page' : 'ref-split'}>
           <Sidebar groups={data.groups} chapters={chapters ?? []} call={call} chapter={chapter} />
           {call ? (

@@ -80,6 +80,28 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     });
   });
 
+  it('shows no other page while a redirect loads, and the first page if there is none', async () => {
+    await withPage(browser, `${server.url}/docs/#/concepts/`, async (page) => {
+      const title = page.getByRole('heading', { level: 1 });
+      await title.waitFor();
+      const { promise: released, resolve: release } = Promise.withResolvers<void>();
+      await page.route('**/*.js*', (route) => released.then(() => route.continue()));
+      await page.goto(`${server.url}/docs/#/tracing/`);
+      await page.getByText('Loading…').waitFor();
+      release();
+      expect(await title.textContent()).toBe('Metrics and traces');
+      await page.goto(`${server.url}/docs/#/no-such-page/`);
+      await title.getByText('Quickstart').waitFor();
+    });
+  });
+
+  it.each(['deploy', 'concepts'])('ends %s with one link to a next page', async (name) => {
+    await withPage(browser, `${server.url}/docs/#/${name}/`, async (page) => {
+      await page.getByRole('heading', { level: 1 }).waitFor();
+      expect(await page.getByText(/^Next: /).count()).toBe(1);
+    });
+  });
+
   it('has the guide, whose pages link to each other, and searches it', async () => {
     const response = await fetch(`${server.url}/docs/book.json`);
     const chapters = (await response.json()) as { title: string; group: string }[];
