@@ -15,7 +15,9 @@ async function send(method: string, path: string, headers: Caller, json?: unknow
   return app.fetch(new Request(`https://app${path}`, init), env, createExecutionContext());
 }
 const statusOf = async (...request: Parameters<typeof send>) => (await send(...request)).status;
-const read = async (path: string, caller: Caller) => (await send('GET', path, caller)).json();
+/** Values are served as bytes, for which `Response.json` logs a warning. */
+const read = async (path: string, caller: Caller) =>
+  JSON.parse(new TextDecoder().decode(await (await send('GET', path, caller)).arrayBuffer()));
 const balancePath = '/my/store/v1/kv/account/credits';
 const pay = (caller: Caller, amount: unknown, id = crypto.randomUUID()) =>
   statusOf('POST', '/my/payments', caller, { id, amount });
@@ -27,7 +29,7 @@ async function signUp(accountKey = crypto.randomUUID()) {
   return { ...(await response.json<{ id: string }>()), accountKey, session };
 }
 
-it('creates one store near the customer, however often the sign-up is sent', async () => {
+it('creates one tenant near the customer, however often the sign-up is sent', async () => {
   const accountKey = crypto.randomUUID();
   expect(await statusOf('POST', '/signup', {}, { accountKey, name: 'Eve' })).toBe(401);
   const [{ id, session }] = await Promise.all([signUp(accountKey), signUp(accountKey)]);

@@ -91,8 +91,8 @@ function existingTenant(error: unknown): Tenant {
  */
 app.post('/signup', async (c) => {
   const { accountKey, name } = await bodyOf(c, SignUp);
-  const storeName = `c-${await sha256(accountKey)}`.slice(0, 42);
-  const tenant = await tenants(c).create(storeName).catch(existingTenant);
+  const tenantName = `c-${await sha256(accountKey)}`.slice(0, 42);
+  const tenant = await tenants(c).create(tenantName).catch(existingTenant);
   const storeId = tenant.origin?.id ?? tenant.id;
   await connect(openStore(c.env, { id: storeId })).transaction(async (tx) => {
     if (await tx.get('account/profile')) return;

@@ -1,4 +1,4 @@
-/** Chooses the tenant for a session or a key. Only the names that are listed here reach the store. */
+/** Chooses the tenant for a session or a key. Only the names that are listed here reach Quorate. */
 
 /**
  * The homes that take new sessions, by the visitor's continent. To grow, create a tenant and add it here.
