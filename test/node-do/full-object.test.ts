@@ -23,7 +23,7 @@ import {
   startCluster,
 } from '../sim/support.ts';
 
-/** The paid plan and the free plan, each with its quota from docs/start/deploy.md. */
+/** The paid plan and the free plan, each with its quota from docs/reference/limits.md. */
 const plans = [
   { objectBytes: 10e9, quotaBytes: maxQuotaBytes },
   { objectBytes: 1e9, quotaBytes: 209_715_200 },
