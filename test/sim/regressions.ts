@@ -389,4 +389,11 @@ export const regressions: readonly {
     found: 'the lag of a superseded instance did not count as a jump of the clock (oracle)',
     hasSlowdowns: true,
   },
+  {
+    seed: 1000000000446,
+    found:
+      'an elected leader handed over to a better-ranked one, which counted as unsteady (oracle)',
+    hasSlowdowns: true,
+    hasSlowLinks: true,
+  },
 ];

@@ -72,7 +72,8 @@ export function progressesWhileSlow(
   const slot = random.pick([simulation.leaderSlot, null]) ?? slotOf(random.pick(members));
   const title = `${describeSlowdown(slowdown)} (${scope})`;
   simulation.trace(() => `*** ${title}, slot ${slot}`);
-  const end = simulation.slowdowns.add(slowdown, scopeOf(scope, slot));
+  const isSlow = scopeOf(scope, slot);
+  const end = simulation.slowdowns.add(slowdown, isSlow);
   if (slowdown.kind === 'start' || random.next() < 0.3)
     for (const each of simulation.slots.values()) each.evict();
 
@@ -92,13 +93,18 @@ export function progressesWhileSlow(
   void sendRequests();
   if (!simulation.pass(adaptsWithinMs)) return false;
   const termBefore = highestTerm(simulation);
+  const leaderBefore = simulation.leaderSlot;
   if (!simulation.pass(checkedMs)) return false;
   const terms = highestTerm(simulation) - termBefore;
   const leaders = simulation.oracle.leadersAfter(termBefore);
+  // A leader behind a slow link does not choose its successor, which may have to hand over to a better-ranked voter.
+  const hadSlowLink =
+    slowdown.kind === 'roundTrip' && leaderBefore !== null && isSlow(leaderBefore);
+  const handOvers = leaders === 2 && hadSlowLink && bestFastVoterLeads(simulation, isSlow) ? 1 : 0;
   state = 'stopping';
   if (!simulation.pass(2 * timeoutMs, () => state === 'stopped')) return false;
   end();
-  if (!isSteady(terms, leaders, failures))
+  if (!isSteady(terms - handOvers, leaders - handOvers, failures))
     simulation.fail(
       `liveness: ${failures} failed requests, ${terms} new terms and ${leaders} new leaders while ${title}`,
     );
@@ -157,6 +163,16 @@ export function failsOverAfterStall(
   simulation.count('failover after a stalled sync');
   network.healAll();
   return simulation.pass(2 * timeoutMs, () => isRead) && writeSomething(simulation, client);
+}
+
+/** False if no voter is preferred, because leaders then ignore the ranks. */
+function bestFastVoterLeads(
+  { slots, leaderSlot }: Simulation,
+  isSlow: (slot: number) => boolean,
+): boolean {
+  const instance = slots.get(leaderSlot ?? 0)?.instance;
+  const order = (instance && groupOf(instance)?.core.preferredOrder) ?? [];
+  return order.map(slotOf).find((slot) => !isSlow(slot)) === leaderSlot;
 }
 
 function highestTerm({ slots }: Simulation): number {
