@@ -7,7 +7,8 @@ test('simulated transactions are strictly serializable', {
   timeout: 300_000,
 }, async () => {
   const events = new Set<string>();
-  for (let seed = 1; seed <= 6; seed++) {
+  // Only seed 9 detects the mutant that does not compare a listed range.
+  for (const seed of [1, 2, 3, 4, 5, 6, 9]) {
     const occurred = await simulate(seed, undefined, 'transactions').catch((error: Error) => {
       error.message += `\n${replayOf(seed, 'transactions')}`;
       throw error;
