@@ -79,10 +79,10 @@ export function onceOf(options: Conditions): Conditions['once'] {
   return once;
 }
 
-/** As with `once`, `false` and an empty idempotency key request no condition. */
+/** As with `once`, `false` and an empty string request no condition. */
 function isSet(name: StoreName, options: Conditions | null): boolean {
   const value = options?.[name] ?? false;
-  return value !== false && !(name === 'idempotency_key' && value === '');
+  return value !== false && value !== '';
 }
 
 function tagIn(options: Conditions, name: StoreName): string | undefined {

@@ -157,8 +157,9 @@ test('two spellings of a condition must agree', async () => {
   await db.put('new', '1', { ifRevision: 0, if_none_match: '*' } as object);
 });
 
-test('false and an empty idempotency key request no condition', async () => {
+test('false and an empty string request no condition', async () => {
   spyOnWarnings();
+  await writes.put(db, { if_match: '', if_none_match: '', kv_fence: '' });
   await writes.put(db, { if_none_match: false, idempotency_key: '' });
   expect((await db.get('k'))?.text()).toBe('2');
 });
