@@ -108,6 +108,8 @@ describe.skipIf(!isInstalled)('SeaweedFS', () => {
     const values = [...'abcde'].map((letter) => letter.repeat(1_000_000));
     const lost = await firstResult(await deploy(values, variables));
     expect(lost).toMatchObject({ revision: 6 });
+    // Backups are dated to the second, so a tenant from the same second would count as their owner.
+    await vi.waitUntil(() => Date.now() >= Date.parse(lost.taken_at) + 1_000, waits.prompt);
 
     const server = await deploy([], variables);
     expect(await firstResult(server)).toMatchObject({ revision: 1 });
