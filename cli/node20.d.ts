@@ -1,4 +1,4 @@
-/** What cli/tsconfig.json needs in addition to the types of Node 20.17. */
+/** This file adds the types that the CLI needs and Node 20.17's declarations lack. */
 
 // Node 20.18 has these, but its types do not.
 declare module 'tls' {
