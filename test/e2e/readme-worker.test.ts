@@ -125,7 +125,7 @@ it.for([
     checkReadmeWorker(releasedText(`readme-${version}.ts`), cacheControl),
 );
 
-// The README of 0.9.0 has the same Worker.
+// The READMEs of 0.9.0 and 0.10.0 have the same Worker.
 it('the Worker of the README of 0.8.1 hands out tickets unchanged', { tags: 'long' }, async () => {
   const worker = start(await bundle(releasedText('readme-0.8.1.ts')));
   onTestFinished(() => worker.dispose());

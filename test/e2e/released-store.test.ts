@@ -24,6 +24,7 @@ import { withServer } from '../support/server.ts';
 import { waits } from '../support/waits.ts';
 import {
   adapterLimits,
+  backupKey,
   backupVariables,
   type Call,
   type Deployment,
@@ -384,6 +385,34 @@ withEach(releases)(
       await read('GET', '/t/audited/v1/kv?prefix=');
       expect((await read('GET', '/t/audited/v1/overview')).body).toMatchObject(fitsHistory);
       expect(await read('GET', '/admin/tenants/purged')).toMatchObject({ status: 404 });
+    });
+  },
+);
+
+withEach(releases.slice(6))(
+  'an empty deployment is restored from the encrypted backups of %s',
+  async (version) => {
+    const { encryptedBackups = {}, reads } = readDeployment(version);
+    const contents = Object.values(encryptedBackups).map(textOf).join();
+    expect(contents).not.toContain('sessions/kept');
+    writeFiles(encryptedBackups);
+    const env = { ...variables, ...backupVariables(dataDir), QUORATE_BACKUP_KEYS: backupKey };
+    vi.stubEnv('BACKUP_SECRET', env.BACKUP_SECRET);
+    vi.stubEnv('QUORATE_BACKUP_KEYS', backupKey);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    await withServer({ env }, async ({ url }) => {
+      const { request, read } = callsTo(url, waits.job);
+      expect(await request('POST', '/admin/restore', {})).toMatchObject({ status: 202 });
+      const lists = /^\/t\/(default|archive|crowded|bank|unsaved)\/v1\/kv\?prefix=$/;
+      const expected = reads.filter(({ call }) => lists.test(call[1]));
+      expect(expected).toHaveLength(5);
+      for (const { call, body } of expected) {
+        const restored = { ...body, revision: expect.any(Number) };
+        expect((await read(...call)).body, call[1]).toMatchObject(restored);
+      }
+      expect(await read('GET', '/t/acme/v1/kv/encrypted')).toMatchObject({ body: { value: '1' } });
+      for (const { call, status } of reads.filter(({ call }) => call[3]))
+        expect(await read(...call), call[1]).toMatchObject({ status });
     });
   },
 );

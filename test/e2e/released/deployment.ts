@@ -12,6 +12,8 @@ export interface Deployment {
   readonly files: Readonly<Record<string, string>>;
   /** The files of the scheduled backups, in the same form. Recorded since 0.5.0. */
   readonly backups: Readonly<Record<string, string>>;
+  /** Later backups under `backupKey`, in which `acme` also has the key `encrypted`. Recorded since 0.10.0. */
+  readonly encryptedBackups?: Readonly<Record<string, string>>;
   /** A snapshot of the tenant `acme`, in base64. */
   readonly snapshot: string;
   /** What the release returned just before it stopped. */
@@ -63,6 +65,8 @@ export const backupVariables = (directory: string) => ({
   BACKUP_EVERY: '1d',
   BACKUP_SECRET: 'the secret of the recorded backups',
 });
+
+export const backupKey = Buffer.alloc(32, 'recorded').toString('base64');
 
 export function send(url: string, [method, path, body, token, extra]: Call) {
   const headers = {

@@ -6,8 +6,8 @@
  *   npx node test/e2e/released/make-deployment.ts ../released 0.6.0
  *
  * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
- * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0), 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1)
- * and dc6c1eb (0.9.0).
+ * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0), 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1),
+ * dc6c1eb (0.9.0) and 7b5c3a5 (0.10.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
@@ -22,6 +22,7 @@ import type { Client } from '../../../client/index.ts';
 import { sourcePath } from '../../../scripts/source-path.ts';
 import {
   adapterLimits,
+  backupKey,
   backupVariables,
   type Call,
   type Deployment,
@@ -57,21 +58,31 @@ const unstableFields = new Set([
 
 const dataDir = mkdtempSync(join(tmpdir(), 'quorate-released-'));
 const backupDir = mkdtempSync(join(tmpdir(), 'quorate-released-backups-'));
-const server = spawn(process.execPath, ['scripts/serve.ts'], {
-  cwd: release,
-  env: {
-    ...process.env,
-    ...variables,
-    ...(isAtLeast('0.5.0') && backupVariables(backupDir)),
-    ...(isAtLeast('0.8.0') && { USAGE_REPORTS: 'daily' }),
-    PORT: '0',
-    DATA_DIR: dataDir,
-    MEMBERS: '3',
-  },
-  stdio: ['ignore', 'pipe', 'inherit'],
-});
-process.on('exit', () => server.kill());
-const [url] = /http:\/\/[\d.:]+/.exec(String(await once(server.stdout, 'data'))) ?? [];
+let url: string | undefined;
+
+/** Returns the function that stops the server. */
+async function start(more: Record<string, string> = {}): Promise<() => Promise<unknown>> {
+  const server = spawn(process.execPath, ['scripts/serve.ts'], {
+    cwd: release,
+    env: {
+      ...process.env,
+      ...variables,
+      ...(isAtLeast('0.5.0') && backupVariables(backupDir)),
+      ...(isAtLeast('0.8.0') && { USAGE_REPORTS: 'daily' }),
+      PORT: '0',
+      DATA_DIR: dataDir,
+      MEMBERS: '3',
+      ...more,
+    },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  process.on('exit', () => server.kill());
+  [url] = /http:\/\/[\d.:]+/.exec(String(await once(server.stdout, 'data'))) ?? [];
+  return () => {
+    server.kill();
+    return once(server, 'exit');
+  };
+}
 
 async function succeed(...call: Call): Promise<Response> {
   const response = await send(`${url}`, call);
@@ -278,6 +289,18 @@ async function beginErasure(id: string): Promise<() => void> {
   };
 }
 
+/** Turns encryption on, and returns the files of a full round and of one after a further write. */
+async function encryptBackups(): Promise<Deployment['backups']> {
+  for (const path of pathsIn(backupDir)) rmSync(join(backupDir, path));
+  const stop = await start({ QUORATE_BACKUP_KEYS: backupKey });
+  await backUp();
+  await write('PUT', '/t/acme/v1/kv/encrypted', 1);
+  await backUp();
+  await stop();
+  return filesIn(backupDir);
+}
+
+const stop = await start();
 await write('PUT', '/admin/tenants/acme', { labels: { plan: 'gold' }, quota_bytes: 1 << 28 });
 for (const name of ['paused', 'gone', 'reused'])
   await write('PUT', `/admin/tenants/${name}`, { size: 1 });
@@ -420,8 +443,7 @@ if (isAtLeast('0.5.0')) await record(200, 'GET', '/admin/tenants?include=implici
 const snapshot = Buffer.from(await (await succeed('GET', `${acme}/v1/snapshot`)).arrayBuffer());
 const usage = isAtLeast('0.7.0') ? (await write('GET', '/admin/usage')).items : [];
 
-server.kill();
-await once(server, 'exit');
+await stop();
 returnBackups?.();
 const deployment: Deployment = {
   files: filesIn(dataDir),
@@ -437,7 +459,8 @@ const deployment: Deployment = {
 };
 if (isAtLeast('0.5.0') && !pathsIn(dataDir).some(hasUnsavedTransactions))
   throw new Error('Every member has saved its transactions, so none would be replayed');
+const encryptedBackups = isAtLeast('0.10.0') ? await encryptBackups() : undefined;
 for (const directory of [dataDir, backupDir]) rmSync(directory, { recursive: true });
-writeRecording(`deployment-${version}.json`, JSON.stringify(deployment));
+writeRecording(`deployment-${version}.json`, JSON.stringify({ ...deployment, encryptedBackups }));
 // The waiters would keep trying to reach the server.
 process.exit();
