@@ -17,9 +17,6 @@ export type Conditions = { readonly [Name in StoreName]?: unknown } & {
 /** What a write can apply if it has no single key whose revision it could compare. */
 export const keyless = ['kv_fence', 'idempotency_key'] as const;
 
-/** Overrides the other conditions in the options of such a write. */
-export const anyRevision = { ifRevision: undefined, if_match: undefined, if_none_match: undefined };
-
 /** Returns the options without the conditions that the call applies, to be checked as usual. */
 export function withoutConditions<Options extends object>(
   options: Options,

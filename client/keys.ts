@@ -4,7 +4,6 @@
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
 import {
-  anyRevision,
   type Conditions,
   fenceHeaders,
   keyless,
@@ -302,7 +301,7 @@ export class Keys {
       body: JSON.stringify(wireIncrement(options)).replace('{}', ''),
       shape: counterShape,
     } as const;
-    return counterOf(await this.write<WireCounter>({ ...options, ...anyRevision }, request));
+    return counterOf(await this.write<WireCounter>(options, request, {}));
   }
 
   /**
@@ -328,10 +327,7 @@ export class Keys {
     this.calls.settings.checkOptions('delete', what as Range, `key ${rangeNames}`);
     refuseLostBound(what);
     const path = `/v1/kv?${rangeQuery(what)}`;
-    return this.write(
-      { ...options, ...anyRevision },
-      { method: 'DELETE', path, shape: deletedShape },
-    );
+    return this.write(options, { method: 'DELETE', path, shape: deletedShape }, {});
   }
 
   /**
@@ -510,9 +506,13 @@ export class Keys {
   /** Throws or warns if writing this key is not allowed. */
   protected mayWrite(_key: Key, _how?: 'throw' | 'warn'): void {}
 
-  private write<T>(options: WriteOptions, request: WriteRequest): Promise<T> {
+  /** `condition` is empty for a write that has no single key whose revision it could compare. */
+  private write<T>(
+    options: WriteOptions,
+    request: WriteRequest,
+    condition = revisionHeaders(options),
+  ): Promise<T> {
     refuseLarge(request.body ?? '', valueBytesMax, 'value-too-large');
-    const condition = revisionHeaders(options);
     const headers = { ...fenceHeaders(options, this.fence), ...condition };
     const once = onceOf(options) || Object.keys(condition).length > 0;
     return this.calls.json({ ...request, ...asWrite(once, headers), options });

@@ -102,7 +102,9 @@ function baseOf(text: string, tenant: string | undefined): string {
   if (!url || !/^https?:$/.test(url.protocol) || url.host.includes(','))
     throw invalid(`${text} is not an HTTP URL or a binding; ${example}`);
   const base = `${url.origin}${url.pathname.replace(/\/+$/, '')}`;
-  if (url.username || url.search || url.hash || /\/v\d+$/.test(base))
+  // A tenant may have a name such as v2.
+  const hasVersion = /\/v\d+\/*$/.test(url.pathname.replace(/\/t\/[^/]+/g, '/t'));
+  if (url.username || url.search || url.hash || hasVersion)
     throw invalid(
       `${url.origin}${url.pathname}: the URL must not include more than the address; ${example}`,
     );

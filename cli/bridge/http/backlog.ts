@@ -3,7 +3,7 @@
  * queue where no deadline runs, and be served after their clients have left.
  *
  * A request is refused before its own timeout only if its caller is flooding, which means that another of the caller's
- * requests has just run out of time on a busy node.
+ * requests has just run out of time on a busy node, where many requests do.
  */
 import { defaultRequestTimeoutMs } from '../../../src/common/protocol/limits.ts';
 import { durationMs } from '../../../src/common/util/parse-time.ts';
@@ -19,6 +19,10 @@ const sentMax = 1_536;
 const givingUpSweepsMin = 3;
 /** A request that fails after this share of its timeout has run out of time. */
 const lateShare = 0.9;
+/** A few impatient clients are no flood. It takes this many late requests, beyond those that served ones have offset. */
+const lateMin = 64;
+/** A request that is served in time offsets this much of a late one. */
+const servedWeight = 0.25;
 /** The time of a request without a timeout of its own. Some failures in a burst must not doom its other requests. */
 const patientBurstMs = 3 * defaultRequestTimeoutMs;
 /** A flooding caller's request may wait for this share of the caller's patience. */
@@ -38,6 +42,8 @@ export interface Entry {
   refuse(): void;
   /** The number of sweeps before the request arrived. */
   sweeps?: number;
+  /** Its response offsets no lateness, and it adds no more. */
+  isCounted?: boolean;
   /** Set once the request has joined a flow. */
   queued?: { flow: Flow; readonly caller: string; readonly timeoutMs: number };
 }
@@ -58,6 +64,8 @@ export class Backlog {
   private readonly flows = new Map<string, Flow>();
   private readonly floods = new Set<Flow>();
   private sent = 0;
+  /** From 0 to twice `lateMin`. */
+  private lateness = 0;
   private sweeps = 0;
   private reportedMs = 0;
   private timer: NodeJS.Timeout | undefined;
@@ -89,7 +97,7 @@ export class Backlog {
       const timeoutMs = timeoutOf(entry.request.head);
       const allowedMs = Number.isFinite(timeoutMs) ? timeoutMs : patientBurstMs;
       if (performance.now() - entry.sinceMs >= lateShare * allowedMs) this.recordLate(entry);
-    }
+    } else if (!entry.isCounted) this.lateness = Math.max(0, this.lateness - servedWeight);
     this.sent -= 1;
     if (!entry.queued) return;
     entry.queued.flow.sent -= 1;
@@ -100,10 +108,14 @@ export class Backlog {
   recordGivingUp(entry: Entry, isGone: boolean): void {
     if (isGone) entry.queued?.flow.waiting.delete(entry);
     if (this.sweeps - (entry.sweeps ?? 0) >= givingUpSweepsMin) this.recordLate(entry);
+    entry.isCounted = true;
   }
 
   private recordLate(entry: Entry): void {
     if (this.sent < busyFrom) return;
+    if (!entry.isCounted) this.lateness = Math.min(2 * lateMin, this.lateness + 1);
+    entry.isCounted = true;
+    if (this.lateness < lateMin) return;
     const { head } = entry.request;
     const flow = this.flowOf(entry.queued?.caller ?? callerOf(entry, kindOf(head)), head);
     const nowMs = performance.now();

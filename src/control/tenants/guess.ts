@@ -4,7 +4,7 @@
  */
 
 import type { TenantId } from '../../common/protocol/member.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { withTimeout } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
 import type { ControlEnv } from '../env.ts';
@@ -17,7 +17,8 @@ const checkMs = 1_000;
 /** Always false on Cloudflare, where most requests meet a new isolate and would pay for the check. */
 export function isGuess(env: ControlEnv, id: TenantId): boolean {
   const group = groupOf(id);
-  return !(group.hasAdmitted || group.exists || group.isDeleted) && isSelfHosted(env);
+  const isKnown = group.hasAdmitted || group.exists || group.isDeleted;
+  return !isKnown && configOf(env).platform !== 'cloudflare';
 }
 
 /** Asks the members, which needs no quorum and creates no group. If none responds in time, the guess stands. */

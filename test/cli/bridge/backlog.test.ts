@@ -44,11 +44,11 @@ function respond(calls: Call[], status = 200): void {
   }
 }
 
-/** The first client gives up after four seconds. */
+/** The first hundred clients give up after four seconds. */
 function flood(): Call[] {
   const calls = offer(3_000);
   vi.advanceTimersByTime(4_000);
-  backlog.recordGivingUp(calls[0] as Call, false);
+  for (const call of calls.slice(0, 100)) backlog.recordGivingUp(call, false);
   return calls;
 }
 
@@ -67,6 +67,14 @@ it('serves a patient burst in full rounds, even if each takes three seconds', ()
 it('does not take a client that closes its side at once for one that gives up', () => {
   const calls = offer(3_000);
   for (const call of calls) backlog.recordGivingUp(call, false);
+  vi.advanceTimersByTime(4_000);
+  expect(inState(calls, 'refused')).toHaveLength(0);
+});
+
+it('does not take a few impatient clients for a flood', () => {
+  const calls = offer(3_000);
+  vi.advanceTimersByTime(400);
+  for (const call of calls.slice(0, 10)) backlog.recordGivingUp(call, false);
   vi.advanceTimersByTime(4_000);
   expect(inState(calls, 'refused')).toHaveLength(0);
 });
