@@ -490,7 +490,7 @@ export class Keys {
       if (step.type === 'put' || step.type === 'increment') this.mayWrite(step.key, 'warn');
     const conditions: Conditions = options ?? {};
     const fence = fenceHeaders(conditions, this.fence);
-    const once = onceOf(conditions) ?? (txn.compare ?? []).length > 0;
+    const once = onceOf(conditions) ?? (this.calls.settings.once || (txn.compare ?? []).length > 0);
     return this.calls.json({
       method: 'POST',
       path: '/v1/txn',
@@ -514,7 +514,7 @@ export class Keys {
   ): Promise<T> {
     refuseLarge(request.body ?? '', valueBytesMax, 'value-too-large');
     const headers = { ...fenceHeaders(options, this.fence), ...condition };
-    const once = onceOf(options) || Object.keys(condition).length > 0;
+    const once = (onceOf(options) ?? this.calls.settings.once) || Object.keys(condition).length > 0;
     return this.calls.json({ ...request, ...asWrite(once, headers), options });
   }
 

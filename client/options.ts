@@ -23,6 +23,11 @@ export interface ConnectOptions {
   readonly timeout?: Duration | undefined;
   /** Time limit for a single attempt. Default: `5s`. */
   readonly attemptTimeout?: Duration | undefined;
+  /**
+   * The default for each write's `once`, so that it is retried when a deployment or a crash leaves its
+   * outcome unknown. Such writes cost more. Default: false.
+   */
+  readonly once?: boolean | undefined;
   /** The maximum number of calls in flight. Default: 64. */
   readonly concurrency?: number | undefined;
   /** The maximum number of calls waiting in the queue. Default: 10,000. */
@@ -60,7 +65,7 @@ export type Service = string | URL | readonly (string | URL)[] | Binding;
 export function callsTo(service: Service, options: ConnectOptions): Calls {
   const { token, tenant, timeout = '30s', attemptTimeout = '5s' } = options;
   const known =
-    'token tenant timeout attemptTimeout concurrency queue breaker consistency after cf waitUntil onEvent';
+    'token tenant timeout attemptTimeout once concurrency queue breaker consistency after cf waitUntil onEvent';
   checkOptions('connect', options, known);
   // A binding is a Proxy, so checking it for a `fetch` property does not work.
   const isUrls = typeof service === 'string' || service instanceof URL || Array.isArray(service);
@@ -78,6 +83,8 @@ export function callsTo(service: Service, options: ConnectOptions): Calls {
     checkOptions,
     // A promise of a token also needs the call's time limit.
     token: typeof token === 'object' ? () => token : token,
+    // A string would give all writes the same key.
+    once: Boolean(options.once),
     uncached: noStore(),
     timeoutMs: msOf(timeout),
     listMs: options.timeout ? msOf(timeout) : Infinity,

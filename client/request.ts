@@ -28,6 +28,7 @@ export interface Settings {
   /** The limit for all pages of a list together. Unlike `timeoutMs`, it has no default. */
   readonly listMs: number;
   readonly attemptMs: number;
+  readonly once?: boolean;
   readonly concurrency?: number | undefined;
   readonly queue?: number | undefined;
   readonly breaker?: boolean | undefined;

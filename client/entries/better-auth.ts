@@ -41,7 +41,8 @@ export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions 
     },
     async increment(name: string, seconds: number) {
       // Not retried: a flood of requests must not use up the idempotency keys that sign-outs need.
-      const counter = await db.increment(prefix + name, { ttl: ttlOf(seconds) }).catch((error) => {
+      const options = { ttl: ttlOf(seconds), once: false };
+      const counter = await db.increment(prefix + name, options).catch((error) => {
         if (!isFull(error) || !sessionCounter.test(name)) throw error;
       });
       return counter?.value ?? 1;

@@ -45,7 +45,7 @@ export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions
         return known.hits;
       }
       // The middleware enforces the limit. With `max`, a counter that was set to 0 gets a TTL again.
-      const options = { ttl: `${windowMs}ms`, max: Number.MAX_SAFE_INTEGER } as const;
+      const options = { ttl: `${windowMs}ms`, max: Number.MAX_SAFE_INTEGER, once: false } as const;
       const { value, resetsInMs } = await db.increment(prefix + key, options);
       const hits = { totalHits: value, resetTime: new Date(Date.now() + (resetsInMs ?? windowMs)) };
       if (!isRefused(value)) refusal.forget();

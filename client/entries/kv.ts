@@ -96,7 +96,7 @@ const consistency = 'linearizable';
 
 /** Sends no request. */
 export function kvNamespace(db: Client, settings: KvOptions = {}): KvNamespace {
-  const { prefix = '', once = false } = settings;
+  const { prefix = '', once } = settings;
   checkOptions('kvNamespace', settings, 'prefix once');
   function keyOf(name: string): string {
     if (name === '' || String(name).includes('\0'))

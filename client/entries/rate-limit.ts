@@ -190,7 +190,7 @@ export function rateLimiter<Name extends string>(
         if (!peek.decision.allowed) return peek;
         const then = guarded;
         return {
-          ...(await db.txn({ then }, callOptions())),
+          ...(await db.txn({ then }, { ...callOptions(), once: false })),
           decision: { ...peek.decision, error },
         };
       }
