@@ -103,7 +103,7 @@ export class Client extends Keys {
    * await db.put('flags/beta', true);
    * const { restored } = await db.revert({ prefix: 'flags/', at: revision });
    */
-  revert(range: Range & RevertOptions, options?: Partial<RevertOptions>): Promise<Reverted> {
+  async revert(range: Range & RevertOptions, options?: Partial<RevertOptions>): Promise<Reverted> {
     const names = `at dryRun unchangedSince force ${callNames}`;
     return revert(this.calls, merged(this.calls, 'revert', range, options, names));
   }
@@ -183,7 +183,7 @@ export class Client extends Keys {
    * const code = await db.remember('invites/ann', createCode, { ttl: '7d', wait: '10s' });
    */
   remember<T>(key: Key, work: Work<T>, options?: RememberOptions<T>): Promise<T>;
-  remember(
+  async remember(
     key: Key,
     work: Work<unknown>,
     options: RememberOptions & MaybeTyped = {},

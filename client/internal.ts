@@ -6,7 +6,7 @@
 // biome-ignore lint/performance/noBarrelFile: the root of a bundle
 export { cacheOwnerOf } from './cache-owner.ts';
 export { hasDefaults } from './cached-config.ts';
-export { checkOptions } from './check-options.ts';
+export { checkOptions, refuseLostGuards } from './check-options.ts';
 export { revisionHeaders, withoutConditions } from './conditions.ts';
 export { startsOver } from './deadline.ts';
 export { invalid } from './errors.ts';

@@ -3,6 +3,7 @@
  * writes are fenced.
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
+import { refuseLostGuards } from './check-options.ts';
 import {
   type Conditions,
   fenceHeaders,
@@ -400,7 +401,7 @@ export class Keys {
       `schema as ttl ${callNames}`,
     );
     const { as = 'json', schema, timeout, signal, ttl } = options;
-    const fence = fenceHeaders(options as Conditions, this.fence);
+    const kv_fence = fenceHeaders(options as Conditions, this.fence)['kv-fence'];
     const path = pathOf(
       key,
       queryOf({ ttl: ttl === undefined || ttl === null ? undefined : wireTtl(ttl) }),
@@ -413,7 +414,11 @@ export class Keys {
       get: (onHeaders) => this.read(key, limits, { onHeaders }),
       replace: (item, body, id) => {
         const keys = id ? new Keys(this.calls, { prefer: `tenant-id=${id}` }) : this;
-        const options = { ...limits, ifRevision: item?.revision ?? 0, kv_fence: fence['kv-fence'] };
+        const options = {
+          ...limits,
+          ifRevision: item?.revision ?? 0,
+          ...(kv_fence && { kv_fence }),
+        };
         return item?.lease && ttl === undefined
           ? putKeepingLease(keys, key, body, options)
           : keys.write(options, { method: 'PUT', path, body, shape: putShape });
@@ -454,6 +459,11 @@ export class Keys {
     );
     if (typeof txn === 'function')
       throw invalid('txn() needs comparisons and operations; pass a function to transaction()');
+    if (this.calls.settings.strict) {
+      refuseLostGuards('txn', txn);
+      for (const step of [...(txn.then ?? []), ...(txn.else ?? [])])
+        refuseLostGuards(step.type, step);
+    }
     const { results, tenant_id: _, ...response } = await this.sendTxn(txn, options);
     return { ...response, results: results.map(resultOf) };
   }

@@ -1,6 +1,6 @@
 /** The arguments of `connect`: the service's address, credentials and limits. */
 import { type Binding, Calls } from './calls.ts';
-import { checkOptions } from './check-options.ts';
+import { checkOptions, checkStrictly } from './check-options.ts';
 import { invalid } from './errors.ts';
 import type { EventHandler } from './events.ts';
 import { pageLocation } from './failures.ts';
@@ -19,6 +19,11 @@ export interface ConnectOptions {
    * URL or the token.
    */
   readonly tenant?: string | undefined;
+  /**
+   * Makes a call throw `invalid-value`, before it sends anything, if an option is unknown, or if a
+   * condition or limit such as `ifRevision` or `max` is undefined. Default: false.
+   */
+  readonly strict?: boolean | undefined;
   /** Time limit for a call, including retries. Default: `30s`, for each page of a list. */
   readonly timeout?: Duration | undefined;
   /** Time limit for a single attempt. Default: `5s`. */
@@ -65,8 +70,9 @@ export type Service = string | URL | readonly (string | URL)[] | Binding;
 export function callsTo(service: Service, options: ConnectOptions): Calls {
   const { token, tenant, timeout = '30s', attemptTimeout = '5s' } = options;
   const known =
-    'token tenant timeout attemptTimeout once concurrency queue breaker consistency after cf waitUntil onEvent';
-  checkOptions('connect', options, known);
+    'token tenant strict timeout attemptTimeout once concurrency queue breaker consistency after cf waitUntil onEvent';
+  const check = options.strict ? checkStrictly : checkOptions;
+  check('connect', options, known);
   // A binding is a Proxy, so checking it for a `fetch` property does not work.
   const isUrls = typeof service === 'string' || service instanceof URL || Array.isArray(service);
   const binding = isUrls ? null : (service as Binding);
@@ -80,7 +86,7 @@ export function callsTo(service: Service, options: ConnectOptions): Calls {
     ...options,
     binding,
     bases,
-    checkOptions,
+    checkOptions: check,
     // A promise of a token also needs the call's time limit.
     token: typeof token === 'object' ? () => token : token,
     // A string would give all writes the same key.

@@ -37,6 +37,7 @@ export interface Settings {
   readonly ignoresRevision?: () => boolean;
   readonly emit: EventHandler;
   readonly checkOptions: CheckOptions;
+  readonly strict?: boolean | undefined;
 }
 
 export interface ApiRequest {

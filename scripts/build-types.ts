@@ -12,6 +12,7 @@ const root = join(import.meta.dirname, '..');
 const published: Readonly<Record<string, string>> = {
   'src/worker': 'worker',
   'src/embed/open-store': 'store',
+  'src/embed/open-tenant': 'tenant',
   'src/embed/types': 'store/types',
   'src/common/settings/settings': 'api/settings',
   'cli/testing/index': 'testing/index',

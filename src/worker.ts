@@ -17,6 +17,7 @@ import { fetchHandlerAt } from './router/entry.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
 export * from './embed/open-store.ts';
+export * from './embed/open-tenant.ts';
 
 /** The Durable Object of one member. The runtime finds it by name among your Worker's exports. */
 export const RaftNode: new (ctx: DurableObjectState, env: QuorateEnv) => RaftNode = Member;

@@ -14,6 +14,7 @@ import {
   invalid,
   QuorateError,
   queryOf,
+  refuseLostGuards,
   revisionHeaders,
   withoutConditions,
 } from '../internal.ts';
@@ -225,7 +226,7 @@ const tokenShape = { id: 'string', scope: 'string', expires_at: 'string' };
 const repeatable = ['idempotency_key'] as const;
 
 function tenantsOf(calls: Calls): ErasableTenants {
-  const { checkOptions } = calls.settings;
+  const { checkOptions, strict } = calls.settings;
   const pathOf = (name: string) => `/admin/tenants/${segment(name, 'a tenant name')}`;
 
   async function change(
@@ -250,6 +251,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
   return {
     async create(name, settings = {}, options = {}) {
       checkOptions('tenants.create', withoutConditions(options, repeatable), callNames);
+      if (strict) refuseLostGuards('tenants.create', settings);
       const body = jsonOf(settings);
       // The name works as an idempotency key.
       return change({ method: 'PUT', path: pathOf(name), kind: 'once', body, options });
@@ -290,6 +292,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
     },
     async erase(customer, options = {}) {
       checkOptions('tenants.erase', withoutConditions(options, repeatable), callNames);
+      if (strict) checkOptions('tenants.erase', customer, 'id name backups');
       const { id, name, backups } = customer ?? {};
       if (typeof id !== 'string') throw invalid("tenants.erase() needs the tenant's ID, as { id }");
       const body = jsonOf({ id, name, backups });
@@ -329,11 +332,12 @@ async function* listTenants(calls: Calls, filter: TenantFilter) {
 }
 
 function tokensOf(calls: Calls): Tokens {
-  const { checkOptions } = calls.settings;
+  const { checkOptions, strict } = calls.settings;
   const pathOf = (tenant: string) => `/t/${segment(tenant, 'a tenant name')}/v1/tokens`;
   return {
     async create(tenant, token, options = {}) {
       checkOptions('tokens.create', options, callNames);
+      if (strict) refuseLostGuards('tokens.create', token);
       const [path, body] = [pathOf(tenant), jsonOf(token)];
       const shape = { ...tokenShape, token: 'string' };
       return calls.json({ method: 'POST', path, kind: 'write', body, shape, options });

@@ -141,7 +141,7 @@ export function kvNamespace(db: Client, settings: KvOptions = {}): KvNamespace {
       if (value.length > valueBytesMax) throw tooLarge(name);
       const expiresInMs = lifetimeOf(options ?? {});
       const then = writesOf({ key, value, metadata: JSON.parse(json), expiresInMs });
-      await db.txn({ then }, { once }).catch((error) => {
+      await db.txn({ then }, once === undefined ? {} : { once }).catch((error) => {
         throw error?.status === 413 ? tooLarge(name, error) : error;
       });
     },

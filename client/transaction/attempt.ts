@@ -1,4 +1,5 @@
 /** One run of a transaction's callback. It records the reads, and buffers the writes. */
+import { refuseLostGuards } from '../check-options.ts';
 import { Conflict } from '../conflict.ts';
 import type { Increment } from '../counter.ts';
 import { invalid } from '../errors.ts';
@@ -35,10 +36,12 @@ export class TransactionAttempt {
   private readonly cache = new Map<KeyId, Promise<Page>>();
   private readonly snapshot: Snapshot;
   private readonly mayWrite: (key: Key) => void;
+  private readonly isStrict: boolean;
 
-  constructor(snapshot: Snapshot, mayWrite: (key: Key) => void) {
+  constructor(snapshot: Snapshot, mayWrite: (key: Key) => void, isStrict = false) {
     this.snapshot = snapshot;
     this.mayWrite = mayWrite;
+    this.isStrict = isStrict;
   }
 
   async run<T>(work: (tx: Transaction) => T | Promise<T>): Promise<T> {
@@ -108,6 +111,7 @@ export class TransactionAttempt {
   ): void {
     try {
       this.checkRunning();
+      if (this.isStrict) refuseLostGuards('transaction', options);
       const id = idOf(key);
       this.mayWrite(keyWithId(id));
       this.writes.set(

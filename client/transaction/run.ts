@@ -70,7 +70,7 @@ async function runOnce<T>(
     conflict = conflictOf(`${key} has expired or was deleted`, key);
     return conflict;
   });
-  const attempt = new TransactionAttempt(snapshot, target.mayWrite);
+  const attempt = new TransactionAttempt(snapshot, target.mayWrite, target.calls.settings.strict);
   let result: T;
   try {
     result = await within(limits, attempt.run(work), 'the transaction');

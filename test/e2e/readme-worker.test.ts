@@ -2,9 +2,9 @@
  * Runs Workers that embed Quorate, bundled as wrangler bundles them. package.test.ts also runs the
  * session Worker from the installed package.
  */
-import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { build } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -17,6 +17,9 @@ const directory = mkdtempSync(join(tmpdir(), 'quorate-embedded-'));
 beforeAll(async () => {
   copyFileSync('package.json', join(directory, 'package.json'));
   await buildWorkerModules(join(directory, 'dist', 'worker'));
+  mkdirSync(join(directory, 'dist', 'client'));
+  const client = `export * from ${JSON.stringify(resolve('client/index.ts'))};`;
+  writeFileSync(join(directory, 'dist', 'client', 'index.js'), client);
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
@@ -55,7 +58,7 @@ function start(script: string, compatibilityDate = '2026-10-15'): Miniflare {
 async function checkReadmeWorker(source: string, cacheControl: string | null): Promise<void> {
   const script = await bundle(source);
   // This is also the budget for startup, which Cloudflare limits to one second.
-  expect(Buffer.byteLength(script)).toBeLessThan(2_830_000);
+  expect(Buffer.byteLength(script)).toBeLessThan(2_835_000);
   const worker = start(script);
   onTestFinished(() => worker.dispose());
   const url = await worker.ready;
