@@ -35,16 +35,18 @@ export const DiskDoor: typeof PeerDoor = Disk;
 /** The entry point that replaces a Workers KV namespace (docs/develop/migrating-from-workers-kv.md). */
 export const KV: typeof PeerDoor = Namespace;
 
-export interface Service {
+/** A `Service<object>` also takes the `env` of a Worker without the binding `RAFT_NODE`. */
+export interface Service<Env = QuorateEnv> {
   fetch(
     request: Request,
-    env: QuorateEnv,
+    env: Env,
     ctx?: Pick<ExecutionContext, 'waitUntil' | 'passThroughOnException' | 'props'>,
   ): Response | Promise<Response>;
 }
 
 /** Serves the whole HTTP API, `/v1` and `/v3`, under a path such as `/kv`. */
-export function serviceAt(prefix: string): Service {
+export function serviceAt(prefix: string): Service<object> & Service;
+export function serviceAt(prefix: string): Service<object> {
   const serve = fetchHandlerAt(prefix);
   // A framework may pass further arguments, which must not become options.
   return { fetch: (request, env, ctx) => serve(request, env, ctx) };
@@ -61,12 +63,12 @@ export interface Grant {
   readonly ttl?: string | undefined;
 }
 
-export interface TenantService {
+export interface TenantService<Env = QuorateEnv> {
   /** `grant` can only narrow the service's grant. A malformed one throws a TypeError. */
   fetch(
     tenant: string | TenantById,
     request: Request,
-    env: QuorateEnv,
+    env: Env,
     ctx?: Parameters<Service['fetch']>[2],
     grant?: Partial<Grant>,
   ): Response | Promise<Response>;
@@ -78,12 +80,15 @@ export interface TenantService {
  *
  * Without a grant, the caller is the tenant's administrator, and can write every key and create tokens.
  */
-export function tenantServiceAt(prefix: string, grant?: Grant): TenantService;
+export function tenantServiceAt(
+  prefix: string,
+  grant?: Grant,
+): TenantService<object> & TenantService;
 export function tenantServiceAt(
   prefix: string,
   grant?: Grant | number,
   paths?: unknown,
-): TenantService {
+): TenantService<object> {
   // `paths.map(tenantServiceAt)` also passes an index and the array.
   const isIndex = typeof grant === 'number' && Array.isArray(paths) && paths[grant] === prefix;
   const widest = narrowGrant(undefined, isIndex ? undefined : grant);

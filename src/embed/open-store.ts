@@ -18,15 +18,18 @@ const cacheOwner = perIsolate(() => ({}));
  * Opens a tenant's store, by its name or as `{ id }`, with the permissions of the deployment's API token.
  * Your code must authorize its own callers.
  */
+export function openStore(env: object, name?: string | TenantById, given?: StoreOptions): OwnStore;
+/** The same. This signature keeps `Parameters<typeof openStore>` as it was released. */
 export function openStore(
   env: QuorateEnv,
   name?: string | TenantById,
   given?: StoreOptions,
-): OwnStore {
+): OwnStore;
+export function openStore(env: object, name?: string | TenantById, given?: StoreOptions): OwnStore {
   const options = optionsOf('openStore', given);
   checkStoreOptions(options);
   const tenant = selectTenant(name, options);
-  const server = new StoreServer(env, tenant, options.batch);
+  const server = new StoreServer(env as QuorateEnv, tenant, options.batch);
   configureClock(configOf(server.env));
 
   const serveTenant = server.serveTenant.bind(server);

@@ -1,6 +1,6 @@
 /** The build maps both imports to the package's modules (scripts/build-worker.ts), so add no others. */
 import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
-import { openStore, type QuorateEnv, type StoreOptions, type TenantById } from './open-store.ts';
+import { openStore, type StoreOptions, type TenantById } from './open-store.ts';
 
 export interface TenantOptions
   extends Omit<ConnectOptions, 'token' | 'tenant' | 'strict' | 'once'>,
@@ -16,7 +16,7 @@ export interface TenantOptions
  * the tenant exists, as `default` always does. It checks no token, so your code must authorize its own callers.
  */
 export function openTenant(
-  env: QuorateEnv,
+  env: object,
   tenant: string | TenantById,
   { create, batch, once = true, ...options }: TenantOptions = {},
 ): Client {

@@ -4,6 +4,8 @@ import * as runtime from 'cloudflare:workers';
 import { type FoundingVerdict, parseMemberName, type TenantId } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
+import { worker } from '../common/runtime/own-export.ts';
+import { lacksFlag } from '../common/settings/config.ts';
 import { platform } from '../common/tracing/spans.ts';
 import type { ControlEnv } from '../control/env.ts';
 import { MemberControl } from '../control/member-control.ts';
@@ -11,6 +13,8 @@ import { RaftNodeBase } from '../node-do/raft-node.ts';
 
 // Older runtimes lack `tracing`, so a named import of it would fail to load.
 platform.tracing = runtime.tracing;
+// workerd fills `exports` even without this flag, but Cloudflare does not promise that.
+worker.exports = lacksFlag('enable_ctx_exports') ? undefined : runtime.exports;
 
 export class RaftNode extends RaftNodeBase {
   /** This has no initializer, because the base class's constructor may already start the member. */

@@ -7,6 +7,7 @@
 import { nodeList } from '../common/cluster/node-list.ts';
 import { type NodesEnv, NotSent } from '../common/cluster/nodes.ts';
 import { NoFiles } from '../common/cluster/spare-files.ts';
+import * as own from '../common/runtime/own-export.ts';
 
 export interface PlatformFault {
   /**
@@ -53,7 +54,7 @@ export function isOutOfSubrequests(error: unknown): boolean {
 export function platformFault(error: unknown): PlatformFault {
   if (!(error instanceof Error))
     return { maybeDelivered: true, isUnreachable: false, reason: String(error) };
-  if (error instanceof NotSent)
+  if (error instanceof NotSent || error instanceof own.NoNamespace)
     return { maybeDelivered: false, isUnreachable: true, reason: error.message };
   if (error instanceof NoFiles)
     return { maybeDelivered: false, isUnreachable: false, reason: error.message };
@@ -78,13 +79,15 @@ export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
   // `quorate serve` writes a cluster's configuration, and responses between its nodes may come from a proxy.
   if (nodeList(env) !== null) return undefined;
   if (!env.RAFT_NODE?.idFromName)
-    return 'add a Durable Object binding with the name RAFT_NODE and the class_name RaftNode to the Wrangler configuration. Each environment needs its own';
-  if (reason.includes('SQL is not enabled'))
-    return 'RaftNode needs SQLite: list it under new_sqlite_classes in migrations, or give it the storage "sqlite" in exports';
+    return 'the name RAFT_NODE is reserved for a Durable Object binding: remove or rename the variable';
+  const advice = own.namespaceAdvice.find((text) => reason.includes(text));
+  if (advice) return advice;
+  if (reason.includes('SQL is not enabled')) return own.sqliteAdvice;
   if (reason.includes('invalid object name undefined'))
     return 'this runtime is too old to tell a Durable Object its name: update Wrangler, Miniflare and the Vitest plugin';
   if (/Worker ".*" not found/.test(reason))
     return 'the Worker that the binding RAFT_NODE names in script_name is not running: start it with wrangler dev, or correct the name';
+  if (wrongClass.test(reason) && env.RAFT_NODE === own.ownNodes) return own.exportAdvice;
   if (wrongClass.test(reason))
     return "the class of the binding RAFT_NODE is not Quorate's: set class_name to RaftNode, and export that class of quorate/worker";
   return undefined;

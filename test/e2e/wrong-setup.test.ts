@@ -116,9 +116,10 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ['the oldest date, and no flags', dated('2022-11-30'), works],
   ['a date without streams', dated('2022-11-29'), /misconfigured.*2022-11-30/, ['watch']],
   ['a date without URL.canParse', dated('2022-10-30'), /compatibility_date/],
+  ['a misspelled binding', changed('RAFT_NODE', 'STORE'), works],
   [
-    'a misspelled binding',
-    changed('RAFT_NODE', 'STORE'),
+    'no binding, and a date without ctx.exports',
+    dated('2025-11-16').replace('RAFT_NODE', 'STORE'),
     noBinding,
     [...embedded, ...otherWatches],
   ],

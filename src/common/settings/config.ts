@@ -4,6 +4,7 @@
  */
 
 import { perIsolate } from '../runtime/isolate.ts';
+import { ownNodes, worker } from '../runtime/own-export.ts';
 import { ignoredNames } from './ignored-names.ts';
 import { type Setting, settings } from './settings.ts';
 import { trimmed } from './trim-settings.ts';
@@ -193,17 +194,23 @@ function adopt(env: Env): Env {
   const config = parse(env, server);
   for (const problem of config.problems) warnOnce(problem);
   const bound = Object.fromEntries(bindings.map((name) => [name, env[nameIn(env, name)]]));
-  return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE, [parsed]: config };
+  return { ...server, ...bound, RAFT_NODE: env.RAFT_NODE ?? ownNodes, [parsed]: config };
 }
 
 /** An env that has been validated, as with envalid, throws for the names that it lacks. */
-function valueIn(env: Env, name: string): unknown {
+function givenIn(env: Env, name: string): unknown {
   try {
     return env[name];
   } catch (error) {
     if (name in env) throw error;
     return undefined;
   }
+}
+
+/** No released Worker lacks the binding, so one that does can have the safer default. */
+function valueIn(env: Env, name: string): unknown {
+  const isImplied = name === optOutName && worker.exports && !givenIn(env, 'RAFT_NODE');
+  return givenIn(env, name) ?? (isImplied ? 'true' : undefined);
 }
 
 const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
@@ -223,8 +230,9 @@ function warnOfIgnoredNames(env: Env): void {
       `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
     );
   if (!isPrefixedOnly(valueIn(env, optOutName))) return;
+  const cause = givenIn(env, optOutName) ? `of ${optOutName}` : 'RAFT_NODE is not bound';
   for (const name of ignoredNames(names))
-    warnOnce(`${name} is ignored because of ${optOutName}; rename it to ${prefix}${name}`);
+    warnOnce(`${name} is ignored because ${cause}; rename it to ${prefix}${name}`);
 }
 
 /** Found by their values, because an application may change its env, or copy it for each request. */
