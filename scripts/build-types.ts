@@ -16,6 +16,7 @@ const published: Readonly<Record<string, string>> = {
   'src/embed/types': 'store/types',
   'src/common/settings/settings': 'api/settings',
   'cli/testing/index': 'testing/index',
+  'src/testing/faults': 'testing/faults',
 };
 
 const relativeImport = /(?<=['"])(\.[\w./-]+)\.ts(?=['"])/g;

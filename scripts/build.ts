@@ -9,7 +9,7 @@
  * - build.json: the version, and the Worker's compatibility settings for workerd
  * - tenants.schema.json: the JSON Schema of the files that `quorate apply` reads
  * - LICENSES.txt: the licenses of the packages in worker.js
- * - testing/: `quorate/testing`
+ * - testing/: `quorate/testing` and `quorate/testing/faults`
  * - client/: the client library, which `npm publish ./dist/client` also publishes as quorate-client.
  *   Each file client/entries/NAME.ts becomes `quorate-client/NAME` and `quorate/client/NAME`.
  */
@@ -107,6 +107,12 @@ function sharedClient(directory: string): Plugin {
   };
 }
 
+const sharedWorker: Plugin = {
+  name: 'shared-worker',
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /\/worker\.ts$/ }, () => ({ path: '../worker/index.js', external: true })),
+};
+
 const libraryBuild = {
   absWorkingDir: root,
   bundle: true,
@@ -124,6 +130,12 @@ async function buildTesting(): Promise<void> {
     entryPoints: ['cli/testing/index.ts', 'cli/testing/supervisor.ts'],
     outdir: join(scratch, 'testing'),
     plugins: [sharedClient('testing')],
+  });
+  await build({
+    ...libraryBuild,
+    entryPoints: ['src/testing/faults.ts'],
+    outdir: join(scratch, 'testing'),
+    plugins: [sharedClient('testing'), sharedWorker],
   });
 }
 

@@ -459,7 +459,7 @@ describe('the package quorate', () => {
     cpSync(join(import.meta.dirname, 'customer-recipes.js'), join(project, 'recipes.test.js'));
     await compileWorker(project, 'recipes.ts', '--skipLibCheck');
     saveCodeBlocks(testingPage, project, ['customers.test.ts']);
-    expect(await runVitest(project)).toContain('17 passed');
+    expect(await runVitest(project)).toContain('21 passed');
   });
 
   it.skipIf(isBrowserMissing)(

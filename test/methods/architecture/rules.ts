@@ -136,6 +136,12 @@ export const layers: Readonly<Record<string, Layer>> = {
     packages: ['/workerd/workerd.capnp', 'node:*'],
     deterministic: false,
   },
+  // Injects failures into the tests of users' Workers.
+  'src/testing': {
+    layers: ['client', 'src/worker.ts', 'src/common'],
+    packages: ['cloudflare:workers', 'vitest'],
+    deterministic: false,
+  },
   // The web console uses the service like any other client.
   console: {
     layers: ['client', 'src/common/transfer'],
