@@ -3,6 +3,7 @@
  * The entry point of the `quorate` command. The built Worker and build.json are in the same
  * directory.
  */
+import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
@@ -38,6 +39,12 @@ const program = new Command('quorate')
   .description('A strongly consistent key-value store with etcd’s API')
   .version(version, '--version');
 useOneLineErrors(program);
+// The package quorate-worker lacks worker.js, and the dependencies of these commands.
+program.hook('preSubcommand', (_, command) => {
+  const isLight = !existsSync(join(import.meta.dirname, 'worker.js'));
+  if (isLight && ['serve', 'bridge', 'migrate'].includes(command.name()))
+    program.error(`${command.name()} needs the full package quorate, but this is quorate-worker`);
+});
 program.commandsGroup('Run the service:');
 defineServe(program.command('serve'), { worker });
 program

@@ -12,9 +12,11 @@
  * - testing/: `quorate/testing` and `quorate/testing/faults`
  * - client/: the client library, which `npm publish ./dist/client` also publishes as quorate-client.
  *   Each file client/entries/NAME.ts becomes `quorate-client/NAME` and `quorate/client/NAME`.
+ * - light/: the package quorate-worker, which has no server and no dependencies
  */
 import {
   copyFileSync,
+  cpSync,
   globSync,
   mkdirSync,
   readdirSync,
@@ -35,18 +37,22 @@ const dist = join(root, 'dist');
 /** This directory replaces `dist` when the build is complete. Two scripts may build at once. */
 const scratch = join(root, '.dist', String(process.pid));
 
+const programBuild = {
+  absWorkingDir: root,
+  bundle: true,
+  splitting: true,
+  format: 'esm',
+  platform: 'node',
+  target: 'node20',
+  logLevel: 'warning',
+} as const;
+
 async function buildPrograms(): Promise<void> {
   await build({
-    absWorkingDir: root,
+    ...programBuild,
     entryPoints: { quorate: 'cli/main.ts', 'quorate-grpc': 'cli/bridge/main.ts' },
     outdir: scratch,
-    bundle: true,
-    splitting: true,
-    format: 'esm',
-    platform: 'node',
-    target: 'node20',
     packages: 'external',
-    logLevel: 'warning',
   });
 }
 
@@ -58,7 +64,8 @@ const emptyMap = `//# sourceMappingURL=data:application/json;base64,${btoa(
   JSON.stringify({ version: 3, sources: [], names: [], mappings: '' }),
 )}`;
 
-async function buildPackagedWorker(): Promise<void> {
+/** Returns the bundle's input files. */
+async function buildPackagedWorker(): Promise<object> {
   const page = await buildConsole();
   const { metafile } = await build({
     ...workerBuild,
@@ -69,8 +76,12 @@ async function buildPackagedWorker(): Promise<void> {
     metafile: true,
   });
   await buildWorkerModules(join(scratch, 'worker'), emptyMap);
+  return writeLicenses(scratch, { ...page.inputs, ...metafile.inputs });
+}
+
+function writeLicenses(target: string, inputs: object): object {
   const directories = new Map<string, string>();
-  for (const path of Object.keys({ ...page.inputs, ...metafile.inputs })) {
+  for (const path of Object.keys(inputs)) {
     // pnpm nests its packages, so the name follows the last node_modules.
     const [directory, name] = /^.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path) ?? [];
     if (directory && name) directories.set(name, resolve(root, directory));
@@ -78,7 +89,8 @@ async function buildPackagedWorker(): Promise<void> {
   const licenses = [...directories]
     .map(([name, directory]) => `${name}\n\n${licenseOf(directory)}`)
     .sort();
-  writeFileSync(join(scratch, 'LICENSES.txt'), licenses.join(`\n${'-'.repeat(80)}\n`));
+  writeFileSync(join(target, 'LICENSES.txt'), licenses.join(`\n${'-'.repeat(80)}\n`));
+  return inputs;
 }
 
 function licenseOf(directory: string): string {
@@ -186,7 +198,42 @@ async function buildClient(): Promise<void> {
   copyFileSync(join(root, 'LICENSE'), join(scratch, 'client', 'LICENSE'));
 }
 
-function readPackage(): {
+/** Users install this package under the name `quorate`, so it has the same paths as the full one. */
+async function buildLight(workerInputs: object): Promise<void> {
+  const light = join(scratch, 'light');
+  const { metafile } = await build({
+    ...programBuild,
+    entryPoints: { quorate: 'cli/main.ts' },
+    outdir: join(light, 'dist'),
+    // Only the commands that cli/main.ts refuses in this package load these.
+    external: '@grpc/grpc-js fs-native-extensions koffi node-sqlite3-wasm prom-client ws'.split(
+      ' ',
+    ),
+    // The bundled CommonJS packages call `require`.
+    banner: { js: "const require = (await import('node:module')).createRequire(import.meta.url);" },
+    metafile: true,
+  });
+  for (const name of readdirSync(scratch))
+    if (/^(api|client|store|tenant|worker)(\.d\.ts)?$|\.json$/.test(name))
+      cpSync(join(scratch, name), join(light, 'dist', name), { recursive: true });
+  for (const name of ['testing/faults.js', 'testing/faults.d.ts'])
+    cpSync(join(scratch, name), join(light, 'dist', name));
+  writeLicenses(join(light, 'dist'), { ...workerInputs, ...metafile.inputs });
+  copyFileSync(join(root, 'LICENSE'), join(light, 'LICENSE'));
+  const { version, license, repository, exports, sideEffects, engines } = readPackage();
+  const manifest = {
+    name: 'quorate-worker',
+    description: 'Quorate for Cloudflare Workers, with its client and CLI, but without the server',
+    ...{ version, license, repository, sideEffects, engines },
+    type: 'module',
+    bin: { quorate: 'dist/quorate.js' },
+    exports: { ...exports, './testing': undefined },
+    files: ['dist', '!dist/client/package.json'],
+  };
+  writeFileSync(join(light, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+}
+
+function readPackage(): Record<'exports' | 'sideEffects' | 'engines', object> & {
   readonly version: string;
   readonly license: string;
   /** Set by the Publish workflow. */
@@ -205,9 +252,9 @@ const removeScratch = () => rmSync(scratch, { recursive: true, force: true });
 removeScratch();
 process.on('exit', removeScratch);
 mkdirSync(scratch, { recursive: true });
-await Promise.all([
-  buildPrograms(),
+const [workerInputs] = await Promise.all([
   buildPackagedWorker(),
+  buildPrograms(),
   buildClient(),
   buildTesting(),
   writeBuild(),
@@ -217,5 +264,6 @@ writeFileSync(
   `${JSON.stringify(tenantFileSchema(), null, 2)}\n`,
 );
 buildTypes(scratch);
+await buildLight(workerInputs);
 rmSync(dist, { recursive: true, force: true });
 renameSync(scratch, dist);

@@ -60,7 +60,8 @@ import {
 
 /** This uses `require`, because loaders disagree on how to `import` this CommonJS package. */
 const require = createRequire(import.meta.url);
-export const { default: workerdPath } = require('workerd') as { default: string };
+/** A function, because the package quorate-worker loads this module without having workerd. */
+export const workerdPath = (): string => require('workerd').default;
 const startTimeoutMs = 30_000;
 const readyPollMs = 10;
 /** On SIGTERM, workerd waits for open connections. After this time, it is killed. */
@@ -195,7 +196,7 @@ export async function startService(
     throw error;
   }
   const pid = child.pid;
-  if (pid === undefined) throw new Error(`Cannot run ${workerdPath}`);
+  if (pid === undefined) throw new Error(`Cannot run ${workerdPath()}`);
   const dismissGuard = spawnGuard(pid);
   const ended = once(child, 'exit').then(([code, signal]): Exit => {
     dismissGuard();
@@ -356,7 +357,7 @@ async function spawnWorkerd(
   // Only this user may read the backups.
   const mask = settings.backups?.directory ? process.umask(0o077) : null;
   const child = spawnIgnoringHangUp(
-    workerdPath,
+    workerdPath(),
     [
       'serve',
       '--control-fd=3',

@@ -98,7 +98,7 @@ export async function tryCertificates(
     writeFileSync(join(cwd, 'key'), tls.key, { mode: 0o600 });
     writeFileSync(join(cwd, 'config.capnp'), trialConfig(tls, host));
     const options = { cwd, timeout: trialTimeoutMs, killSignal: 'SIGKILL' } as const;
-    await promisify(execFile)(workerdPath, ['test', 'config.capnp'], options);
+    await promisify(execFile)(workerdPath(), ['test', 'config.capnp'], options);
   } catch (error) {
     const { stderr = '' } = error as { readonly stderr?: string };
     const reported = /TLS (?:configuration|handshake failed): (.*)/.exec(stderr)?.[1];

@@ -38,7 +38,7 @@ export async function withCluster<T>(use: (cluster: Cluster) => Promise<T>): Pro
   async function startHost(name: string, env: Record<string, string>): Promise<Host> {
     const addresses = ['--socket-addr=http=127.0.0.1:0', '--cluster-addr=127.0.0.1:0'];
     const args = ['--experimental', '--control-fd=3', `--data-dir=${name}`, ...addresses];
-    const child = spawn(workerdPath, ['serve', 'wrangler.json', ...args], {
+    const child = spawn(workerdPath(), ['serve', 'wrangler.json', ...args], {
       cwd: directory,
       env: env as NodeJS.ProcessEnv,
       stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
