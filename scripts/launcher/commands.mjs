@@ -38,6 +38,8 @@ const tasks = {
       workerTypes,
     ],
   },
+  // dist/ may be older than the last pull.
+  create: { steps: [['scripts/build.ts'], ['scripts/create.ts']], env: noBanner },
   'test:long': {
     steps: [['vitest', 'run', '--tags-filter=long || nightly || scaled']],
     env: { LONG_TESTS: 'true' },
@@ -69,7 +71,9 @@ const tasks = {
 
 /** Serving, building and deploying must not start a second installation after `npm ci`. */
 export function mayNeedTestTools([name]) {
-  return !/^(scripts\/(dev|serve|build)\.ts$|cli\/|(scripts\/)?examples\/|wrangler$)/.test(name);
+  return !/^(scripts\/(dev|serve|build)\.ts$|cli\/|(scripts\/)?examples\/|(create|wrangler)$)/.test(
+    name,
+  );
 }
 
 /** The arguments of a task go to its last step. */

@@ -443,6 +443,10 @@ describe('the package quorate', () => {
     expect(stdout).toContain(JSON.stringify(wanted));
   });
 
+  it('passes the test of examples/starter', async () => {
+    expect(await runVitest(createProject({ example: 'starter' }))).toContain('1 passed');
+  });
+
   it('passes the tests of examples/backend', async () => {
     expect(await runVitest(createProject({ example: 'backend' }))).toContain('7 passed');
   });

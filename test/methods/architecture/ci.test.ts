@@ -18,7 +18,9 @@ const commandsOf = (path: string) =>
   readFileSync(join(root, path), 'utf8').replace(/^\s*#.*/gm, '');
 
 /** package.test.ts runs these files against the installed package. */
-const examples = ['backend', 'customers'].map((name) => `examples/${name}/worker.test.ts`);
+const examples = ['backend', 'customers', 'starter'].map(
+  (name) => `examples/${name}/worker.test.ts`,
+);
 
 it('every test file belongs to a Vitest project', () => {
   const elsewhere = new Set(find(unitFiles.exclude.filter((glob) => glob.startsWith('test/'))));
