@@ -52,6 +52,19 @@ export interface Failure {
 
 /** Every error of the client has this class. */
 export class QuorateError extends Error {
+  protected static readonly quorateClass: string = 'QuorateError';
+
+  /** Also accepts the errors of another copy of this library, of which Next.js bundles several. */
+  static override [Symbol.hasInstance](error: unknown): boolean {
+    // biome-ignore-start lint/complexity/noThisInStatic: subclasses inherit this method
+    if (Function[Symbol.hasInstance].call(this, error)) return true;
+    const name = Object(error).constructor?.quorateClass;
+    // An application's subclass has no name of its own.
+    const isOwn = Object.hasOwn(this, 'quorateClass');
+    return !!name && isOwn && (this === QuorateError || name === this.quorateClass);
+    // biome-ignore-end lint/complexity/noThisInStatic: subclasses inherit this method
+  }
+
   override readonly name: string = 'QuorateError';
   /** Identifies the error: a code of the REST API, or one that the client adds. */
   readonly code: ClientCode | (string & {});

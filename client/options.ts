@@ -67,6 +67,8 @@ export interface ConnectOptions {
 /** One URL, the URLs of several nodes (as an array, or separated by commas), or a service binding. */
 export type Service = string | URL | readonly (string | URL)[] | Binding;
 
+const ownPath = /^\/(?![/\\])/;
+
 export function callsTo(service: Service, options: ConnectOptions): Calls {
   const { token, tenant, timeout = '30s', attemptTimeout = '5s' } = options;
   const known =
@@ -75,7 +77,7 @@ export function callsTo(service: Service, options: ConnectOptions): Calls {
   check('connect', options, known);
   // A binding is a Proxy, so checking it for a `fetch` property does not work.
   const isUrls = typeof service === 'string' || service instanceof URL || Array.isArray(service);
-  const binding = isUrls ? null : (service as Binding);
+  const binding = isUrls ? pathOnServer(service) : (service as Binding);
   // A binding reaches its service regardless of the host name.
   const given = [binding ? 'https://quorate' : service].flat().map(String);
   const urls = (given.length > 0 ? given : ['']).flatMap(urlsIn);
@@ -101,6 +103,13 @@ export function callsTo(service: Service, options: ConnectOptions): Calls {
   return calls;
 }
 
+/** A framework runs a page's code on the server too, so a client of a path fails only when it is used there. */
+function pathOnServer(service: unknown): Binding | null {
+  if (typeof service !== 'string' || !ownPath.test(service) || pageLocation()) return null;
+  const message = `${service} works only in a browser; use a URL or a binding`;
+  return { fetch: () => Promise.reject(invalid(message)) };
+}
+
 /** Splits a list at its commas. A comma in the path of a URL stays there. */
 export function urlsIn(list: string): string[] {
   return list.split(/\s*,\s*(?=https?:\/\/)/i);
@@ -110,7 +119,7 @@ function baseOf(text: string, tenant: string | undefined): string {
   const example = 'use a URL such as https://kv.example.com or https://kv.example.com/t/acme';
   if (!URL.canParse) throw invalid('use a later compatibility_date');
   // In a browser, a path belongs to the page's origin.
-  const origin = /^\/(?![/\\])/.test(text) ? pageLocation()?.origin : undefined;
+  const origin = ownPath.test(text) ? pageLocation()?.origin : undefined;
   const url = URL.canParse(text, origin) ? new URL(text, origin) : null;
   if (!url || !/^https?:$/.test(url.protocol) || url.host.includes(','))
     throw invalid(`${text} is not an HTTP URL or a binding; ${example}`);

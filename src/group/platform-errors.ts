@@ -84,7 +84,7 @@ export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
   if (advice) return advice;
   if (reason.includes('SQL is not enabled')) return own.sqliteAdvice;
   if (reason.includes('invalid object name undefined'))
-    return 'this runtime is too old to tell a Durable Object its name: update Wrangler, Miniflare and the Vitest plugin';
+    return 'a Durable Object has not received its name. If RAFT_NODE has a script_name, run both Workers in one wrangler dev, or use a service binding. Otherwise update Wrangler, Miniflare and the Vitest plugin';
   if (/Worker ".*" not found/.test(reason))
     return 'the Worker that the binding RAFT_NODE names in script_name is not running: start it with wrangler dev, or correct the name';
   if (wrongClass.test(reason) && env.RAFT_NODE === own.ownNodes) return own.exportAdvice;

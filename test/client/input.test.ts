@@ -236,7 +236,7 @@ test('a duration can have a space, or several parts', () => {
 });
 
 test("in a browser, a path belongs to the page's origin", async () => {
-  expect(() => connect('/kv')).toThrow('is not an HTTP URL');
+  await expect(connect('/kv').get('a')).rejects.toThrow('works only in a browser');
   const fetch = vi.fn(async (_: string) => Response.json({ revision: 2, created: true }));
   vi.stubGlobal('location', { origin: 'https://app.example' });
   vi.stubGlobal('fetch', fetch);
