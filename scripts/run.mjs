@@ -63,7 +63,8 @@ if (!checkout.consoleIsBuilt()) {
   checkout.touchGenerated('console.ts');
 }
 // The development server does not need dist/, so it builds it once it is listening.
-if (!checkout.packageIsBuilt() && !['scripts/build.ts', 'scripts/dev.ts'].includes(words[0]))
+const buildsItself = ['scripts/build.ts', 'scripts/dev.ts', 'create'].includes(words[0]);
+if (!checkout.packageIsBuilt() && !buildsItself)
   await step('Building the client and the CLI', () => runCommand('scripts/build.ts'));
 
 const { steps, env } = stepsOf(words);
