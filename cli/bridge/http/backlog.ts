@@ -3,7 +3,7 @@
  * queue where no deadline runs, and be served after their clients have left.
  *
  * A request is refused before its own timeout only if its caller is flooding, which means that another of the caller's
- * requests has just run out of time on a busy node, where many requests do.
+ * requests has recently run out of time on a busy node, where many requests were late.
  */
 import { defaultRequestTimeoutMs } from '../../../src/common/protocol/limits.ts';
 import { durationMs } from '../../../src/common/util/parse-time.ts';
@@ -29,6 +29,11 @@ const patientBurstMs = 3 * defaultRequestTimeoutMs;
 const floodWaitShare = 0.25;
 /** A flood ends once none of the caller's requests has been late or refused for this long. */
 const floodEndsMs = 5_000;
+/**
+ * Refusals keep requests from being late, so only a pause shows whether the caller is still impatient. If it is, the
+ * pause wastes about a second of the node's work. The next pause then comes only after this time.
+ */
+const lastingFloodMs = 20_000;
 const sweepMs = 50;
 const reportMs = 1_000;
 
@@ -42,7 +47,7 @@ export interface Entry {
   refuse(): void;
   /** The number of sweeps before the request arrived. */
   sweeps?: number;
-  /** Its response offsets no lateness, and it adds no more. */
+  /** The request has counted as late, or its client has left. Its response no longer changes `lateness`. */
   isCounted?: boolean;
   /** Set once the request has joined a flow. */
   queued?: { flow: Flow; readonly caller: string; readonly timeoutMs: number };
@@ -54,8 +59,17 @@ interface Flow {
   readonly waiting: Set<Entry>;
   sent: number;
   unreportedRefusals: number;
-  /** `patienceMs` is the longest wait of the caller's late requests. */
-  flood: { readonly patienceMs: number; untilMs: number } | null;
+  /** It stays after the refusals have ended, until no request waits. */
+  flood: Flood | null;
+}
+
+interface Flood {
+  /** The longest wait of the caller's late requests. */
+  readonly patienceMs: number;
+  /** Requests are refused early until this time. */
+  untilMs: number;
+  /** A refusal extends `untilMs`, but not beyond this time. */
+  readonly limitMs: number;
 }
 
 export class Backlog {
@@ -64,7 +78,7 @@ export class Backlog {
   private readonly flows = new Map<string, Flow>();
   private readonly floods = new Set<Flow>();
   private sent = 0;
-  /** From 0 to twice `lateMin`. */
+  /** The late requests that served ones have not offset, from 0 to twice `lateMin`. */
   private lateness = 0;
   private sweeps = 0;
   private reportedMs = 0;
@@ -99,9 +113,11 @@ export class Backlog {
       if (performance.now() - entry.sinceMs >= lateShare * allowedMs) this.recordLate(entry);
     } else if (!entry.isCounted) this.lateness = Math.max(0, this.lateness - servedWeight);
     this.sent -= 1;
-    if (!entry.queued) return;
-    entry.queued.flow.sent -= 1;
-    this.advance(entry.queued.flow);
+    if (entry.queued) {
+      entry.queued.flow.sent -= 1;
+      this.advance(entry.queued.flow);
+    }
+    if (this.sent === 0) this.lateness = 0;
   }
 
   /** Called when a client closes its side before the response. Unless it `isGone`, it may still read one. */
@@ -122,7 +138,10 @@ export class Backlog {
     // A client may have spent a part of its patience on connecting.
     const longestMs = Math.max(flow.flood?.patienceMs ?? 0, nowMs - entry.sinceMs);
     const patienceMs = Math.min(defaultRequestTimeoutMs, longestMs);
-    flow.flood = { patienceMs, untilMs: nowMs + floodEndsMs };
+    const pausedMs = nowMs - (flow.flood?.untilMs ?? nowMs);
+    const lastsMs = pausedMs > 0 && pausedMs < patientBurstMs ? lastingFloodMs : floodEndsMs;
+    const limitMs = Math.max(flow.flood?.limitMs ?? 0, nowMs + lastsMs);
+    flow.flood = { patienceMs, untilMs: nowMs + floodEndsMs, limitMs };
     this.floods.add(flow);
   }
 
@@ -150,7 +169,7 @@ export class Backlog {
       flow.sent += 1;
       this.sent += 1;
       // A patient burst may outlast the default timeout, as it could in the router's socket.
-      const isDeducted = flow.flood || Number.isFinite(entry.queued?.timeoutMs);
+      const isDeducted = activeFlood(flow) || Number.isFinite(entry.queued?.timeoutMs);
       entry.send(isDeducted ? Math.floor(waitedMs) : 0);
     }
   }
@@ -159,14 +178,14 @@ export class Backlog {
   private mayStay(flow: Flow, entry: Entry, waitedMs: number): boolean {
     const queued = entry.queued as NonNullable<Entry['queued']>;
     const own = this.flows.get(queued.caller) ?? flow;
-    const { flood } = own;
+    const flood = activeFlood(own);
     const isOverdue = flood
       ? waitedMs > floodWaitShare * Math.min(flood.patienceMs, queued.timeoutMs)
       : waitedMs >= queued.timeoutMs;
     if (!isOverdue && own === flow) return true;
     flow.waiting.delete(entry);
     if (isOverdue) {
-      if (flood) flood.untilMs = performance.now() + floodEndsMs;
+      if (flood) flood.untilMs = Math.min(flood.limitMs, performance.now() + floodEndsMs);
       else this.recordLate(entry);
       own.unreportedRefusals += 1;
       entry.refuse();
@@ -182,7 +201,8 @@ export class Backlog {
     const nowMs = performance.now();
     for (const flow of this.flows.values()) {
       for (const entry of flow.waiting) this.mayStay(flow, entry, nowMs - entry.sinceMs);
-      if (flow.flood && nowMs >= flow.flood.untilMs && this.floods.delete(flow)) flow.flood = null;
+      if (flow.waiting.size === 0 && !activeFlood(flow) && this.floods.delete(flow))
+        flow.flood = null;
       this.advance(flow);
     }
     if (nowMs - this.reportedMs < reportMs) return;
@@ -200,6 +220,9 @@ export class Backlog {
     this.timer = undefined;
   }
 }
+
+const activeFlood = ({ flood }: Flow) =>
+  flood && performance.now() < flood.untilMs ? flood : null;
 
 /** The host, the token and the path together select the tenant. */
 function kindOf([method, target, { host, authorization }]: RequestHead): string {

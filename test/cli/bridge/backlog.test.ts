@@ -79,6 +79,64 @@ it('does not take a few impatient clients for a flood', () => {
   expect(inState(calls, 'refused')).toHaveLength(0);
 });
 
+/**
+ * Runs a router that serves 1,500 requests a second in their order. `arrive` is called every 50 ms, and its clients give up
+ * after `patienceMs`. Returns what happened in each second.
+ */
+function serve(seconds: number, arrive: (ended: number) => Call[], patienceMs = Infinity) {
+  let open: Call[] = [];
+  const gone = new Set<Call>();
+  let ended = 0;
+  return Array.from({ length: seconds }, () => {
+    const tally = { served: 0, refused: 0 };
+    for (let tick = 0; tick < 20; tick += 1) {
+      open.push(...arrive(ended));
+      vi.advanceTimersByTime(50);
+      for (const call of open)
+        if (performance.now() - call.sinceMs > patienceMs && !gone.has(call)) {
+          gone.add(call);
+          backlog.recordGivingUp(call, true);
+        }
+      const next = inState(open, 'sent').slice(0, 75);
+      respond(next);
+      tally.served += next.filter((call) => !gone.has(call)).length;
+      tally.refused += inState(open, 'refused').length;
+      const left = open.filter(
+        (c) => c.state === 'sent' || (c.state === 'waiting' && !gone.has(c)),
+      );
+      ended = open.length - left.length;
+      open = left;
+    }
+    return tally;
+  });
+}
+
+it('refuses nothing soon after a crowd of impatient clients, although a patient load goes on', () => {
+  let ticks = 0;
+  const seconds = serve(12, (ended) => {
+    ticks += 1;
+    if (ticks === 1) return offer(2_500);
+    const calls = offer(ended);
+    if (ticks === 40) {
+      const impatient = offer(200);
+      vi.advanceTimersByTime(250);
+      for (const call of impatient) backlog.recordGivingUp(call, true);
+    }
+    return calls;
+  });
+  expect(seconds[2]?.refused).toBeGreaterThan(0);
+  expect(seconds.slice(7)).toEqual(Array(5).fill({ served: 1_500, refused: 0 }));
+});
+
+it.for([2, 5])(
+  'serves nearly its capacity in a flood of %i times that',
+  { tags: 'nightly' },
+  (factor) => {
+    const seconds = serve(40, () => offer(75 * factor), 5_000);
+    expect(seconds.reduce((sum, { served }) => sum + served, 0)).toBeGreaterThan(0.9 * 40 * 1_500);
+  },
+);
+
 it("deducts the wait from a request's own timeout, and refuses it when that has passed", () => {
   const ahead = offer(2_000);
   const [short] = offer(1, { target: '/v1/kv/a?timeout=500ms', address: 'b' });
