@@ -3,6 +3,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { Readable } from 'node:stream';
 import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
 import { etcdErrors } from '../../../src/common/protocol/errors.ts';
+import { preferenceIn } from '../../../src/common/wire/prefer.ts';
 import type { FileUse } from '../../serving/open-files.ts';
 
 /** These check health, or renew or release a lease or a lock. */
@@ -15,7 +16,8 @@ const vitalRequests = [
 
 const routeOf = (target: string) => target.replace(/^\/t\/[^/]+|\?.*/g, '');
 
-export const asksToWait = ({ prefer = '' }: IncomingHttpHeaders) => /wait/i.test(String(prefer));
+export const asksToWait = ({ prefer = '' }: IncomingHttpHeaders) =>
+  !!preferenceIn(String(prefer), 'wait');
 
 /** `mayWait` is true if a header can make a request for keys last. */
 export function fileUseOf(method: string, target: string, mayWait = false): FileUse {

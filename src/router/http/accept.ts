@@ -1,5 +1,6 @@
 /** Content negotiation by the weights in the Accept and Accept-Encoding headers. */
 import { parseAccept } from 'hono/utils/accept';
+import { preferenceIn } from '../../common/wire/prefer.ts';
 
 /**
  * Returns true if Accept lists the media type `mediaType` and ranks `defaultType` no higher. A
@@ -26,7 +27,14 @@ export function acceptsGzip({ cf, headers }: Request): boolean {
   return parseAccept(codings.toLowerCase()).some(({ type, q }) => type === 'gzip' && q > 0);
 }
 
-/** The Prefer header of a write. A page can send it as parameters of Accept, which needs no permission from CORS. */
-export function preferencesOf({ headers }: Request): string {
-  return headers.get('prefer') ?? headers.get('accept')?.replaceAll(';', ',') ?? '';
+/** A preference of a write. A page can send it as a parameter of Accept, which needs no permission from CORS. */
+export function preferenceOf(
+  { headers }: Request,
+  name: string,
+  valid: RegExp,
+): string | undefined {
+  return (
+    preferenceIn(headers.get('prefer'), name, valid) ??
+    preferenceIn(headers.get('accept'), name, valid)
+  );
 }

@@ -3,6 +3,7 @@
  * next, and a request that ends in that tick can stop the member's timers (docs/decisions/host.md).
  * So the request waits for a zero-delay timer before it ends.
  */
+import { preferenceIn } from '../../common/wire/prefer.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import { framedOf } from './framed-request.ts';
 
@@ -29,5 +30,5 @@ export function keepGoingIn(ctx: Context, incoming?: Incoming): KeepAlive {
 function needsTimer({ request, site }: Incoming): boolean {
   if (request.signal?.aborted !== false) return true;
   // An embedding Worker may pass on a copy of the request, whose signal never shows the disconnect.
-  return !singleCalls.test(site.path) || /wait/i.test(request.headers.get('prefer') ?? '');
+  return !singleCalls.test(site.path) || !!preferenceIn(request.headers.get('prefer'), 'wait');
 }

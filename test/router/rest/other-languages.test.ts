@@ -138,6 +138,19 @@ describe('null', () => {
     });
   });
 
+  test('lifts the guards that the reference names', { tags: ['long'] }, () =>
+    simulated(async ({ api, direct }) => {
+      const { revision } = await direct.put('a', 'first');
+      await direct.put('a', 'second');
+      await api('POST', '/v1/revert', { prefix: 'a', at: revision, dry_run: null });
+      expect((await direct.get('a'))?.text()).toBe('first');
+      await api('PUT', '/admin/tenants/acme', { size: 1 });
+      await api('PUT', '/t/acme/v1/kv/a', {});
+      await api('POST', '/admin/tenants/acme/replace', { if_empty: null, id: null });
+      expect(await api('GET', '/t/acme/v1/kv/a')).toMatchObject({ status: 404 });
+    }),
+  );
+
   test('selects no keys', async () => {
     const body = { else: [{ type: 'delete', key: null, prefix: null }] };
     expect(await call('POST', 'txn', body)).toMatchObject({ code: 'range-required' });

@@ -8,7 +8,7 @@ import { dateMs, steadyMs } from '../../../common/runtime/clock.ts';
 import { joinBytes } from '../../../common/util/bytes.ts';
 import type { IdempotencyMark } from '../../../group/prepare.ts';
 import { claimedUser } from '../../auth/credentials.ts';
-import { preferencesOf } from '../../http/accept.ts';
+import { preferenceOf } from '../../http/accept.ts';
 import { rawQuery, type Site } from '../../http/path.ts';
 import type { Call } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
@@ -16,8 +16,6 @@ import { Refusal } from '../../routing/problems.ts';
 const hashBytes = 16;
 /** The key may be quoted, as in the draft, or unquoted, as many clients send it. */
 const keyPattern = /^(?:"([ !#-[\]-~]{1,255})"|([!#-[\]-~]{1,255}))$/;
-/** The seconds since the first attempt. Version 0.7.0 would refuse a parameter, and CORS a new header. */
-const agePattern = /(?:^|,)\s*resend-age\s*=\s*"?(\d+(?:\.\d+)?)/i;
 const ageSecondsMax = 1e9;
 const encoder = new TextEncoder();
 
@@ -41,7 +39,8 @@ export async function idempotencyMarkOf(
   }
   const bytes = typeof body === 'string' ? encoder.encode(body) : body;
   const user = claimedUser(credentials);
-  const age = agePattern.exec(preferencesOf(request))?.[1];
+  // The seconds since the first attempt. Version 0.7.0 would refuse a parameter, and CORS a new header.
+  const age = preferenceOf(request, 'resend-age', /^\d+(\.\d+)?/);
   return {
     firstSentMs: age ? steadyMs() - 1_000 * Math.min(Number(age), ageSecondsMax) : undefined,
     keyHash: await hashOf(encoder.encode(`idempotency ${key}${user === '' ? '' : `\n${user}`}`)),

@@ -4,6 +4,7 @@
  * stream.
  */
 import { steadyDelay, steadyMs } from '../../../common/runtime/clock.ts';
+import { preferenceIn } from '../../../common/wire/prefer.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { Call } from '../../routing/call.ts';
 
@@ -14,8 +15,7 @@ const waitMaxSeconds = 60;
  * is ignored (RFC 7240).
  */
 export function preferredWait(request: Request): number | null {
-  const pattern = /(?:^|[,;\s])wait\s*=\s*"?(\d{1,6}(?:\.\d+)?)"?(?:$|[,;\s])/i;
-  const seconds = Number(pattern.exec(request.headers.get('prefer') ?? '')?.[1] ?? 0);
+  const seconds = Number(preferenceIn(request.headers.get('prefer'), 'wait', /^\d{1,6}(\.\d+)?$/));
   return seconds > 0 ? Math.min(seconds, waitMaxSeconds) : null;
 }
 

@@ -1,13 +1,11 @@
 /** Refuses a write that depends on a read from another tenant of the same name, whose revisions are unrelated. */
-import { preferencesOf } from '../../http/accept.ts';
+import { preferenceOf } from '../../http/accept.ts';
 import { type Call, checkCaller } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
 
-const idPattern = /(?:^|[,\s])tenant-id=(\w+)/;
-
 /** Whether `Prefer: tenant-id` differs from this tenant's KV-Tenant-Id. `_` stands for none. */
 export function prefersOtherTenant({ request, tenant }: Call): boolean {
-  const id = idPattern.exec(preferencesOf(request))?.[1];
+  const id = preferenceOf(request, 'tenant-id', /^\w+/);
   return id !== undefined && id !== (tenant.startsWith('_') ? tenant : '_');
 }
 

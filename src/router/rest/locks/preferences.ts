@@ -7,16 +7,13 @@ import { create } from '@bufbuild/protobuf';
 import { type LockWaiter, LockWaiterSchema } from '../../../common/gen/watch_pb.js';
 import { protocolVersion } from '../../../common/protocol/limits.ts';
 import { prepareWrite } from '../../../group/prepare.ts';
-import { preferencesOf } from '../../http/accept.ts';
+import { preferenceOf } from '../../http/accept.ts';
 import { keyOf, noneBefore, type Prefix, prefixOf } from '../../locks/keys.ts';
 import type { Call } from '../../routing/call.ts';
 import { compareOf, deleteOp } from '../../txn-parts.ts';
 
-const leasePattern = /(?:^|[,\s])lock-lease=(-?\d{1,19})(?:$|[,;\s])/;
-const waiterPattern = /(?:^|[,\s])lock-waiter=([1-9]\d{0,15})(?:$|[,;\s])/;
-
 export function preferredLease(request: Request): bigint | null {
-  const lease = leasePattern.exec(preferencesOf(request))?.[1];
+  const lease = preferenceOf(request, 'lock-lease', /^-?\d{1,19}$/);
   return lease ? BigInt(lease) : null;
 }
 
@@ -31,7 +28,7 @@ export function waiterOf(
   { request, credentials }: Call,
   watched: Uint8Array,
 ): LockWaiter | undefined {
-  const token = BigInt(waiterPattern.exec(request.headers.get('prefer') ?? '')?.[1] ?? 0);
+  const token = BigInt(preferenceOf(request, 'lock-waiter', /^[1-9]\d{0,15}$/) ?? 0);
   const prefix = prefixOf(watched.subarray(0, -1));
   const key = preferredKey(request, prefix);
   if (!token || !key) return undefined;

@@ -10,11 +10,9 @@ import { type LockRetirement, LockRetirementSchema } from '../../../common/gen/m
 import { dateMs } from '../../../common/runtime/clock.ts';
 import { prepareWrite } from '../../../group/prepare.ts';
 import { sendPrepared } from '../../../group/send-prepared.ts';
-import { preferencesOf } from '../../http/accept.ts';
+import { preferenceOf } from '../../http/accept.ts';
 import type { Call } from '../../routing/call.ts';
 import { isRefusal, problemOf, problems, storeRefusal } from '../../routing/problems.ts';
-
-const retirePattern = /(?:^|,)\s*retire\s*(?:$|[,;])/i;
 
 /** `op` gives up the lock or claim. No client's idempotency key has the same hash, because those begin with a word. */
 export function retirementOf(
@@ -35,7 +33,7 @@ export async function retireAfter(
   releasing: Promise<Response>,
   retirement: () => LockRetirement,
 ): Promise<Response> {
-  if (!retirePattern.test(preferencesOf(call.request))) return releasing;
+  if (preferenceOf(call.request, 'retire', /^$/) === undefined) return releasing;
   await releasing.catch((error) => {
     if (!isRefusal(error, 'lease-not-found')) throw error;
   });
