@@ -291,7 +291,7 @@ export async function readPage(
   end: string,
   limit: number,
   { revision = 0, keysOnly = false }: ReadOptions = {},
-): Promise<{ readonly rows: Row[]; readonly revision: number }> {
+): Promise<{ readonly rows: Row[]; readonly revision: number; readonly clusterId?: bigint }> {
   const request = create(RangeRequestSchema, {
     key: encoder.encode(from),
     rangeEnd: encoder.encode(end),
@@ -303,7 +303,8 @@ export async function readPage(
   const reply = await readRegistry(context, prepareRange(request));
   if (reply === null) return { rows: [], revision: 0 };
   const { kvs, header } = readKeyList(reply);
-  return { rows: kvs.map(rowOf), revision: Number(header?.revision ?? 0) };
+  const clusterId = header?.clusterId ?? 0n;
+  return { rows: kvs.map(rowOf), revision: Number(header?.revision ?? 0), clusterId };
 }
 
 /** The first key after all that start with the prefix, which ends in a slash. */

@@ -16,10 +16,14 @@ import { restoreClock } from '../support/real-clock.ts';
 
 class SmallRegistry extends Deployment {
   readonly alerts: { text: string; data: { attention: string[] } }[] = [];
+  readonly attempts: (string | null)[] = [];
+  isPagerDown = false;
 
   constructor(USAGE_REPORTS = 'continuous') {
     super(new Bucket(), { ALERT_URL: 'https://pager.example/', OPEN_TENANTS: 'true' });
-    const fetch = async (_: string, { body }: RequestInit) => {
+    const fetch = async (_: string, { body, headers }: RequestInit) => {
+      this.attempts.push(new Headers(headers).get('webhook-id'));
+      if (this.isPagerDown) return new Response(null, { status: 500 });
       this.alerts.push(JSON.parse(String(body)));
       return new Response();
     };
@@ -181,6 +185,21 @@ test('a nearly full registry shows in attention and metrics, and alerts once', a
   await site.fillTo(0.82);
   expect(alerted()).toEqual([['nearly-full'], []]);
   expect(site.alerts[1]?.text).toContain('the registry no longer needs attention');
+});
+
+test('an alert keeps its ID until it is delivered, and the next one has another', async () => {
+  await site.writeUsage('large', 1_000_000);
+  site.isPagerDown = true;
+  await site.fillTo(0.93);
+  site.isPagerDown = false;
+  await site.fillTo(0.94);
+  expect(site.attempts.length).toBeGreaterThan(1);
+  // The registry's cluster ID keeps two deployments apart.
+  expect([...new Set(site.attempts)]).toEqual([expect.stringMatching(/^msg_\d{6}/)]);
+  await site.fillTo(0.82);
+  await site.fillTo(0.93);
+  expect(alerted()).toEqual([['nearly-full'], [], ['nearly-full']]);
+  expect(new Set(site.attempts).size).toBe(3);
 });
 
 test('jobs that cannot run show in attention and metrics, and alert hourly without a write', {

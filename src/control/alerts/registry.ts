@@ -13,7 +13,7 @@ import { isRegistryUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { callMs, withDeadlinePerCall } from '../jobs/budget.ts';
 import { openEnum, parseOrLog, parseRow } from '../parse-row.ts';
-import { type ControlContext, commit, readRow } from '../registry.ts';
+import { type ControlContext, commit, readPage, readRow } from '../registry.ts';
 import { registryAttention, stalledForMs, storageReasonsOf } from '../registry-attention.ts';
 import type { Reason } from '../rows/alerts.ts';
 import { bodyOf, send } from './job.ts';
@@ -85,9 +85,16 @@ async function alertOfChange(context: ControlContext, { usedShare }: RegistryHea
   const others = { usedShare: null, firstDueMs: null, isUnsaved: await isRegistryUnsaved(context) };
   const subject = { ...registry, ...(await registryAttention(context, others)) };
   const body = bodyOf(context.env, { after }, dateMs(), subject, 'the registry');
-  const outcome = await send(context, `msg_${crypto.randomUUID()}`, body, dateMs());
+  const outcome = await send(context, await messageIdOf(context, after), body, dateMs());
   if (outcome.status === 'retry') return console.error(`an alert was not sent: ${outcome.error}`);
   memory().stallId = '';
   const put = [[alertedKey, JSON.stringify(after)] as const, ...(outcome.writes?.put ?? [])];
   await commit(context, { unchanged: [], put, drop: [] });
+}
+
+/** Every attempt to announce a change has the same ID, also on another member, until the delivery is recorded. */
+async function messageIdOf(context: ControlContext, after: readonly Reason[]): Promise<string> {
+  const { rows, clusterId } = await readPage(context, alertedKey, '', 1);
+  const parts = [clusterId, rows[0]?.modRevision ?? 0, ...after, memory().stallId];
+  return `msg_${parts.filter((part) => part !== '').join('_')}`;
 }
