@@ -78,7 +78,7 @@ it('.ci/nightly skips tests only after they have passed on the same clean commit
     npm: 'echo "skips=$AFTER_CI"; exit $STATUS',
     git: 'if [ $1 = status ]; then echo $CHANGES; else echo $COMMIT; fi',
     '.ci/browser': '',
-    '.ci/install': 'need_chromium() { :; }',
+    '.ci/install': 'need_chromium() { :; }; need_jose() { :; }',
   };
   for (const [name, code] of Object.entries(standIns))
     writeFileSync(join(cwd, name), `#!/bin/sh\n${code}`, { mode: 0o755 });
