@@ -53,6 +53,7 @@ describe.each(['https://other.example, https://app.example', '*'])('CORS_ORIGINS
     const response = await send(origins, path, { method });
     expect([response.status, allowedOrigin(response)]).toEqual([status, page]);
     expect(response.headers.get('access-control-expose-headers')).toContain('kv-revision');
+    expect(response.headers.get('access-control-expose-headers')).toContain('kv-copies');
     expect(response.headers.get('vary')).toContain('origin');
   });
 });

@@ -1,6 +1,7 @@
 /**
- * CORS for /v1. It is off unless CORS_ORIGINS lists origins, because a page that may read may also
- * write. A caller is identified only by its token, and cookies are never accepted across origins.
+ * CORS for /v1 and /admin. CORS_ORIGINS decides which pages may read responses. It is no access control, because a
+ * browser sends a plain POST from any page (SECURITY.md). A caller is identified only by its token, and cookies are
+ * never accepted across origins.
  */
 import { configOf } from '../../common/settings/config.ts';
 import type { RouterEnv } from '../env.ts';
@@ -25,11 +26,15 @@ const exposedHeaders = [
   'etag',
   'kv-cluster-id',
   'kv-consistency',
+  'kv-copies',
+  'kv-destination',
+  'kv-metadata',
   'kv-read-revision',
   'kv-revision',
   'kv-served-by',
   'kv-staleness-ms',
   'kv-tenant-id',
+  'kv-warning',
   'link',
   'location',
   'ratelimit',
