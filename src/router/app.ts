@@ -130,7 +130,8 @@ function rejectInvalid(request: Request): Response {
   const url = requestUrl(request);
   const path = url.slice(url.indexOf('://') + 3 + (host?.length ?? 0));
   const detail = 'the Host header must be a host name with an optional port';
-  return path.includes('/v1/')
+  // A tenant may be named v1.
+  return path.replace('/t/v1/', '/').includes('/v1/')
     ? problem('bad-request', detail)
     : gatewayError(GrpcCode.InvalidArgument, detail);
 }

@@ -762,3 +762,20 @@ describe("etcd's snapshot", () => {
     });
   });
 });
+
+it.for(['v1', 'v2', 'v3', 't', 'admin', 'batch', 'constructor', '404'])(
+  'a tenant named %s is not mistaken for a part of the API',
+  async (name) => {
+    const env = { QUORATE_URL: `${server.url}/t/${name}` };
+    expect(await run(['tenants', 'create', name, '--size', '1'])).toMatchObject({ code: 0 });
+    expect(await run(['put', 'a', name], '', env)).toMatchObject({ code: 0 });
+    expect((await run(['get', 'a', '--tenant', name])).out.trim()).toBe(name);
+    expect(await run(['status'], '', env)).toMatchObject({ code: 0 });
+    const range = await fetch(`${env.QUORATE_URL}/v3/kv/range`, {
+      method: 'POST',
+      headers: { authorization: 'Bearer sesame' },
+      body: JSON.stringify({ key: btoa('a') }),
+    });
+    expect(await range.json()).toMatchObject({ kvs: [{ value: btoa(name) }] });
+  },
+);

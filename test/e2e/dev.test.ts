@@ -162,3 +162,16 @@ it('generates no token for a closed server, and takes a member away only for its
     statuses.push((await send('PUT', '/dev/away/default/2', each)).status);
   expect(statuses).toEqual([401, 403, 200]);
 });
+
+it("serves an emptied tenant's first request after a restart, even a large one", async () => {
+  const variables = { API_TOKEN: 'sesame', MEMBERS: '1' };
+  const url = await startDev(port, variables);
+  const send = async (method: string, path: string, body: string) =>
+    (await fetch(url + path, { method, body, headers: { authorization: 'Bearer sesame' } })).status;
+  expect(await send('PUT', '/admin/tenants/acme', '{}')).toBe(201);
+  expect(await send('POST', '/admin/tenants/acme/replace', '{}')).toBeLessThan(300);
+  dev?.kill('SIGTERM');
+  await once(dev as ChildProcess, 'exit');
+  await startDev(port, variables);
+  expect(await send('PUT', '/t/acme/v1/kv/large', 'x'.repeat(200_000))).toBe(201);
+});
