@@ -1,6 +1,6 @@
 /** Under `serve --client-cert-tenant`, checks the ports where workerd terminates TLS and so hides the certificate. */
 import type { Certificates } from './serving/certificates.ts';
-import type { Address } from './serving/urls.ts';
+import { type Address, isLoopback } from './serving/urls.ts';
 import type { ServiceSettings } from './serving/workerd-process.ts';
 
 interface OtherPorts {
@@ -8,15 +8,13 @@ interface OtherPorts {
   readonly peers: Pick<Certificates, 'authorities'> | null;
 }
 
-const loopback = /^(localhost|::1|127(\.\d+){3})$/;
-
 /** Returns warnings. Throws if a tenant's client could reach other tenants. */
 export function checkOtherPorts(
   { openDefault, apiToken }: Pick<ServiceSettings, 'openDefault' | 'apiToken'>,
   clients: Pick<Certificates, 'authorities'> | null,
   { httpOnly, peers }: OtherPorts,
 ): string[] {
-  if (openDefault && httpOnly !== null && (httpOnly.isSecure || !loopback.test(httpOnly.host)))
+  if (openDefault && httpOnly !== null && (httpOnly.isSecure || !isLoopback(httpOnly.host)))
     throw new Error(
       '--client-cert-tenant does not apply to --listen-client-http-urls, where every client would have access to all tenants; set API_TOKEN and unset OPEN_DEFAULT, or use an http URL on 127.0.0.1',
     );

@@ -22,3 +22,6 @@ export function addressIn(origin: string): Required<Address> {
   const host = hostOf({ hostname });
   return { host, port: Number(port || (isSecure ? 443 : 80)), isSecure };
 }
+
+/** `host` may have the brackets of a URL. */
+export const isLoopback = (host: string) => /^(localhost|\[?::1\]?|127(\.\d+){3})$/.test(host);

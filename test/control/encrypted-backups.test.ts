@@ -90,6 +90,16 @@ test('a missing key is a 400 that names it, and never selects an older backup', 
   expect((await statusOf(next)).started_empty).not.toBeNull();
 });
 
+test('the choice among deployments names the key that a server lacks', async () => {
+  const lost = await deployed(['acme'], keys(a.text));
+  await lost.backUp();
+  const mistaken = after(lost, keys(b.text));
+  await mistaken.backUp();
+  expect(await after(mistaken, keys(a.text)).call('POST', '/admin/restore', {})).toMatchObject({
+    json: { code: 'several-deployments', detail: expect.stringContaining(`the key ${b.id}`) },
+  });
+});
+
 test('a check shows the key of each backup, unless encryption was never used', async () => {
   const site = await deployed(['acme']);
   const check = async () => (await site.must('GET', '/admin/backups?tenant=acme&check=1')).items;

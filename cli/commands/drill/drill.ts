@@ -10,6 +10,7 @@ import {
   type Scratch,
   scratchLifetimeMs,
 } from '../../../src/common/protocol/drill.ts';
+import { isLoopback } from '../../serving/urls.ts';
 import type { Connection } from '../connection.ts';
 import { type DeepOptions, measure, selectedTenant } from '../deep/check.ts';
 import { Load } from '../deep/load.ts';
@@ -104,6 +105,11 @@ class Drill {
     const scratch = await requestJson<Scratch>(admin, 'POST', '/admin/drills', { like });
     results.founding_ms = Math.round(performance.now() - sinceMs);
     results.platform = scratch.platform;
+    if (scratch.platform !== 'cloudflare')
+      this.notes.push('Not tested: Cloudflare (this server runs elsewhere).');
+    // Under `wrangler dev`, the Worker cannot tell that it does not run on Cloudflare.
+    else if (isLoopback(new URL(deployment.calls.base).hostname))
+      this.notes.push('Not tested: Cloudflare (the URL is a loopback address).');
     this.tenant = new ScratchTenant(deployment, scratch);
     const { connection } = this.tenant;
     console.error(
@@ -221,7 +227,6 @@ class Drill {
     const isCloudflare = results.platform === 'cloudflare';
     if (measured)
       results.assumptions = compareAssumptions(measured, results.round_trips, isCloudflare);
-    if (!isCloudflare) this.notes.push('Not tested: Cloudflare (this server runs elsewhere).');
   }
 
   private async testPlacement(): Promise<void> {

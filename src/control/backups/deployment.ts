@@ -97,7 +97,9 @@ export interface OtherDeployment {
   /** The deployment's registry backups, newest first. */
   readonly backups: readonly [Backup, ...Backup[]];
   /** The header of its newest backup, if that backup is readable. */
-  readonly header: RegistryHeader | undefined;
+  readonly header?: RegistryHeader;
+  /** Why the configured keys cannot open that backup. */
+  readonly keyProblem?: string;
 }
 
 /** The deployments that existed at `untilMs`, newest first. `all` is the listing of `_registry`. */
@@ -110,7 +112,7 @@ export async function deploymentsIn(
   const early = all.filter(({ atMs }) => atMs <= untilMs);
   for (const [id, group] of Map.groupBy(early, ({ group }) => group ?? '')) {
     const backups = group as [Backup];
-    found.push({ id, backups, header: await headerOf(files, backups[0]) });
+    found.push({ id, backups, ...(await headerOf(files, backups[0])) });
   }
   return found;
 }
@@ -129,13 +131,14 @@ export const isUnreadable = (error: unknown): error is Error =>
   error instanceof BadSnapshot ||
   (error instanceof StorageError && !error.isTransient && !(error instanceof KeyError));
 
-async function headerOf(files: Files, backup: Backup): Promise<RegistryHeader | undefined> {
+async function headerOf(files: Files, backup: Backup): Promise<Partial<OtherDeployment>> {
   try {
     const header = await readHeader(files, backup);
-    return header.tenants === 0 ? await verifiedHeader(files, backup) : header;
+    return { header: header.tenants === 0 ? await verifiedHeader(files, backup) : header };
   } catch (error) {
-    if (!isUnreadable(error) && !(error instanceof KeyError)) throw error;
-    return undefined;
+    if (error instanceof KeyError) return { keyProblem: error.message };
+    if (!isUnreadable(error)) throw error;
+    return {};
   }
 }
 

@@ -191,6 +191,7 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: OperationDoc)
   }
   if (example.formatChoice === 'accept') {
     const types = rows.flatMap(({ responses }) => Object.keys(responses[200] ?? {}));
+    // OpenAPI tells generators to ignore this parameter. Those that keep it are the reason to declare it.
     add({ name: 'accept', in: 'header', required: true, schema: { type: 'string', enum: types } });
   }
   return [...found.values()];

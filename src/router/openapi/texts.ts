@@ -19,7 +19,8 @@ export const groups: readonly { readonly name: string; readonly tags: readonly s
 ];
 
 export const parameterTexts: Readonly<Record<string, string>> = {
-  accept: 'The media type of the response',
+  accept:
+    'The media type of the response. If a generated client omits this header, set it yourself',
   at: 'Read the keys as of this time, such as `2026-12-21T10:00Z`, or this revision',
   attention: 'Return only tenants that need attention, with totals',
   as: 'The response format. Overrides the Accept header',

@@ -97,10 +97,17 @@ async function* check(options: ReturnType<typeof readOptions>): AsyncGenerator<s
     console.log(`\n${resultsOf(pair)}`);
     return yield* open(pair);
   }
-  const chosen = Object.keys(programs).filter(
-    (name) => name.match(options.only) && release.has(programOf(name).since ?? '0'),
-  );
-  if (chosen.length === 0) throw new Error(`no program matches ${options.only}`);
+  const matching = Object.keys(programs).filter((name) => name.match(options.only));
+  if (matching.length === 0) throw new Error(`no program matches ${options.only}`);
+  const chosen = matching.filter((name) => {
+    const { since = '0' } = programOf(name);
+    if (!release.has(since))
+      console.log(
+        `Skipped ${name}: it needs version ${since}, and the release is ${release.version}.`,
+      );
+    return release.has(since);
+  });
+  if (chosen.length === 0) throw new Error(`no matching program runs on ${release.version}`);
   if (!options.only && !candidate.isRecorded)
     for (const method of await uncalledMethods(candidate)) yield `no program calls ${method}`;
   for (const entry of entries) {
