@@ -11,6 +11,8 @@
  */
 
 import { callerOf } from './caller.ts';
+import { checked } from './checked.ts';
+import type { StoreName } from './conditions.ts';
 import { abortedBy, deadline, type Limits, startsOver, timedOut, within } from './deadline.ts';
 import { type Failure, invalid, type QuorateError } from './errors.ts';
 import {
@@ -28,6 +30,7 @@ import {
 } from './failures.ts';
 import { hex } from './item.ts';
 import { bestOf, markFailed } from './nodes.ts';
+import type { NamesOf } from './option-names.ts';
 import type { ApiRequest, CallOptions, Settings } from './request.ts';
 import { send } from './send.ts';
 import { Session, tenantIdOf } from './session.ts';
@@ -76,6 +79,16 @@ export class Calls {
   /** The URL that the next request goes to. */
   get base(): string {
     return bestOf(this.settings.bases);
+  }
+
+  /** Checks a method's options, and returns them in a form that can be spread. Use only the result. */
+  check<Options extends object, List extends string>(
+    method: string,
+    options: Options,
+    known: NamesOf<Options, List>,
+    conditions?: readonly StoreName[],
+  ): Options {
+    return checked(this.settings, method, options, known, conditions);
   }
 
   /** Starts a call's time limit. All steps that receive the returned options share it. */

@@ -6,8 +6,8 @@ import { invalid } from './errors.ts';
 import { tagOf } from './item.ts';
 import { warnOnce } from './warn.ts';
 
-const storeNames = ['if_match', 'if_none_match', 'kv_fence', 'idempotency_key'] as const;
-type StoreName = (typeof storeNames)[number];
+export const storeNames = ['if_match', 'if_none_match', 'kv_fence', 'idempotency_key'] as const;
+export type StoreName = (typeof storeNames)[number];
 
 export type Conditions = { readonly [Name in StoreName]?: unknown } & {
   readonly ifRevision?: number | undefined;
@@ -20,7 +20,7 @@ export const keyless = ['kv_fence', 'idempotency_key'] as const;
 /** Returns the options without the conditions that the call applies, to be checked as usual. */
 export function withoutConditions<Options extends object>(
   options: Options,
-  applicable: readonly StoreName[] = storeNames,
+  applicable: readonly StoreName[],
 ): Options {
   const given = applicable.filter((name) => isSet(name, options));
   if (given.length === 0) return options;
@@ -49,7 +49,11 @@ export function revisionHeaders(options: Conditions): Record<string, string> {
 }
 
 /** Adds `kv_fence` to the headers of a lock, or of a client, which has none. */
-export function fenceHeaders(options: Conditions, own: Readonly<Record<string, string>>) {
+export function fenceHeaders(
+  options: Conditions,
+  own: Readonly<Record<string, string>>,
+  isStrict?: boolean,
+) {
   const fence = textIn(options, 'kv_fence');
   if (fence === undefined) return own;
   // The service percent-decodes the lock's name, and a header holds only ASCII.
@@ -57,23 +61,30 @@ export function fenceHeaders(options: Conditions, own: Readonly<Record<string, s
   const held = own['kv-fence'];
   if (held === undefined) return { ...own, 'kv-fence': encoded };
   if (encoded !== held && fence !== decodeURIComponent(held))
-    warnOnce('"kv_fence" is ignored, because a write through a lock has that lock as its fence');
+    drop('kv_fence', ', because a write through a lock has that lock as its fence', isStrict);
   return own;
 }
 
 /** Returns `once`, or the idempotency key that takes its place. */
-export function onceOf(options: Conditions): Conditions['once'] {
+export function onceOf(options: Conditions, isStrict?: boolean): Conditions['once'] {
   const { once, idempotency_key: given } = options;
   if (!isSet('idempotency_key', options)) return once;
   const key = textOf(given).replace(/^"(.+)"$/, '$1');
   if (once && once !== true && once !== key)
-    warnOnce('"idempotency_key" is ignored, because "once" names another key');
+    drop('idempotency_key', ', because "once" names another key', isStrict);
   else if (/^[ !#-[\]-~]{1,255}$/.test(key)) return key;
   else
-    warnOnce(
-      '"idempotency_key" is ignored; use up to 255 printable ASCII characters, without " and \\',
+    drop(
+      'idempotency_key',
+      '; use up to 255 printable ASCII characters, without " and \\',
+      isStrict,
     );
   return once;
+}
+
+function drop(name: StoreName, reason: string, isStrict = false): void {
+  if (isStrict) throw invalid(`"${name}" cannot be used${reason}`);
+  warnOnce(`"${name}" is ignored${reason}`);
 }
 
 /** As with `once`, `false` and an empty string request no condition. */

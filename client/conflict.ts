@@ -3,6 +3,7 @@ import type { Item } from './item.ts';
 
 /** A conditional write failed because the key has changed. Nothing was written. */
 export class Conflict extends QuorateError {
+  /** @internal */
   protected static override readonly quorateClass = 'Conflict';
   override readonly name = 'Conflict';
   /** The key's current revision, or 0 if the key does not exist. */

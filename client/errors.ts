@@ -52,14 +52,15 @@ export interface Failure {
 
 /** Every error of the client has this class. */
 export class QuorateError extends Error {
+  /** Identifies the class in every copy of this library, even a minified one. @internal */
   protected static readonly quorateClass: string = 'QuorateError';
 
-  /** Also accepts the errors of another copy of this library, of which Next.js bundles several. */
+  /** Also accepts the errors of another copy of this library, of which Next.js bundles several. @internal */
   static override [Symbol.hasInstance](error: unknown): boolean {
     // biome-ignore-start lint/complexity/noThisInStatic: subclasses inherit this method
-    if (Function[Symbol.hasInstance].call(this, error)) return true;
+    if (super[Symbol.hasInstance](error)) return true;
     const name = Object(error).constructor?.quorateClass;
-    // An application's subclass has no name of its own.
+    // An application's subclass inherits the name, but must accept only its own instances.
     const isOwn = Object.hasOwn(this, 'quorateClass');
     return !!name && isOwn && (this === QuorateError || name === this.quorateClass);
     // biome-ignore-end lint/complexity/noThisInStatic: subclasses inherit this method

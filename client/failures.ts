@@ -15,7 +15,7 @@ export function refusal(
   const waitMs = Math.min(30, Number(headers.get('retry-after')) || 0) * 1_000;
   const target = redirected ? url : headers.get('location');
   // A browser hides the target of a redirect, and reports its status as 0.
-  const address = target ? new URL(target, base).href.split('/v1/')[0] : 'another address';
+  const address = target ? new URL(target, base).href.replace(apiPath, '$1') : 'another address';
   const hint =
     target || status === 0 ? `; it redirects to ${address}, so use that URL instead` : '';
   if (!response.ok && matchesShape(body, problemShape)) {
@@ -43,7 +43,7 @@ export function refusal(
     status < 499 &&
     status !== 303 &&
     status !== 408 &&
-    (!target || target.includes('/v1/'));
+    (!target || target.replace(/\/t\/[^/]+/, '').includes('/v1/'));
   const ifDown = isWrite ? '; the write may have taken effect' : '';
   const ifRefused = `; check the URL${status === 401 || status === 403 ? ' and your credentials' : ''}`;
   const suffix = hint || (status >= 500 ? ifDown : ifRefused);
@@ -165,6 +165,9 @@ interface Problem {
   readonly retryable: boolean;
   readonly outcome: 'not-applied' | 'unknown';
 }
+
+/** The end of a URL, from `/v1/`. It skips a tenant's name, which may be v1 too. */
+const apiPath = /(\/t\/[^/]+)?\/v1\/.*/;
 
 const problemShape = { code: 'string', detail: 'string', outcome: 'string' };
 

@@ -3,11 +3,13 @@
  * docs/develop/client.md is its guide. `npm run gen` copies the comments of the public declarations
  * into docs/reference/client-reference.md, and a test checks their examples.
  *
- *   const db = connect('https://kv.example.com/t/acme', { token });
+ *   const db = connect('https://kv.example.com/t/acme', { token, strict: true });
  *   await db.put('greeting', 'hello');
  */
 import { type CachedConfig, type CachedConfigOptions, cachedConfig } from './cached-config.ts';
 import type { CallOptions, Calls } from './calls.ts';
+import { isListed } from './check-options.ts';
+import { checked } from './checked.ts';
 import { Config, type ConfigOptions } from './config.ts';
 import { type HeldLock, locks } from './directory.ts';
 import {
@@ -38,6 +40,7 @@ import { type ConnectOptions, callsTo, type Service } from './options.ts';
 import { defined, type Range, type ReadOptions, type WatchOptions } from './query.ts';
 import { type RememberOptions, remember, type Work } from './remember.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
+import { orFailing, throwing } from './strict.ts';
 import { type Change, watch } from './watch.ts';
 
 /** A connection to one tenant. `connect` creates it. */
@@ -75,7 +78,9 @@ export class Client extends Keys {
     options?: WatchOptions,
   ): AsyncGenerator<Change, void, undefined> {
     const names = 'from previous only signal';
-    return watch(this.calls, defined({ ...merged(this.calls, 'watch', range, options, names) }));
+    const start = () =>
+      watch(this.calls, defined({ ...merged(this.calls, 'watch', range, options, names) }));
+    return orFailing(this.calls.settings, start, throwing);
   }
 
   /**
@@ -91,7 +96,8 @@ export class Client extends Keys {
     options?: HistoryOptions,
   ): AsyncGenerator<PastChange, number | null, undefined> {
     const names = `from to limit order keysOnly ${callNames}`;
-    return changes(this.calls, merged(this.calls, 'changes', range, options, names));
+    const start = () => changes(this.calls, merged(this.calls, 'changes', range, options, names));
+    return orFailing(this.calls.settings, start, throwing);
   }
 
   /**
@@ -104,7 +110,7 @@ export class Client extends Keys {
    * const { restored } = await db.revert({ prefix: 'flags/', at: revision });
    */
   async revert(range: Range & RevertOptions, options?: Partial<RevertOptions>): Promise<Reverted> {
-    const names = `at dryRun unchangedSince force ${callNames}`;
+    const names = `at dryRun! unchangedSince! force ${callNames}`;
     return revert(this.calls, merged(this.calls, 'revert', range, options, names));
   }
 
@@ -114,8 +120,8 @@ export class Client extends Keys {
    * @example
    * const { tenant, scope, expiresAt } = await db.me();
    */
-  me(options: CallOptions = {}): Promise<Me> {
-    this.calls.settings.checkOptions('me', options, callNames);
+  async me(options: CallOptions = {}): Promise<Me> {
+    options = this.calls.check('me', options, callNames);
     return me(this.calls, options);
   }
 
@@ -131,7 +137,7 @@ export class Client extends Keys {
     work: (lock: Lock) => T | Promise<T>,
     options: LockOptions = {},
   ): Promise<T> {
-    this.calls.settings.checkOptions('withLock', options, 'ttl wait owner signal');
+    options = this.calls.check('withLock', options, 'ttl wait owner signal');
     const lock = await acquire(this.calls, 'locks', name, options);
     try {
       return await work(lock);
@@ -149,7 +155,7 @@ export class Client extends Keys {
    * await db.put('jobs/import', { handle });
    */
   async acquireLock(name: string, options: LockOptions = {}): Promise<LockHandle> {
-    this.calls.settings.checkOptions('acquireLock', options, 'ttl wait owner signal');
+    options = this.calls.check('acquireLock', options, 'ttl wait owner signal');
     return acquireHandle(this.calls, name, options);
   }
 
@@ -189,7 +195,7 @@ export class Client extends Keys {
     options: RememberOptions & MaybeTyped = {},
   ): Promise<unknown> {
     const names = `ttl claimTtl reject wait schema ${callNames}`;
-    this.calls.settings.checkOptions('remember', options, names);
+    options = this.calls.check('remember', options, names);
     return remember(this.calls, key, work, options);
   }
 
@@ -200,8 +206,8 @@ export class Client extends Keys {
    * for (const { name, owner, waiting } of await db.locks({ prefix: 'locks/' }))
    *   console.log(name, owner, waiting);
    */
-  locks(options: CallOptions & { readonly prefix?: Key } = {}): Promise<readonly HeldLock[]> {
-    this.calls.settings.checkOptions('locks', options, `prefix ${callNames}`);
+  async locks(options: CallOptions & { readonly prefix?: Key } = {}): Promise<readonly HeldLock[]> {
+    options = this.calls.check('locks', options, `prefix! ${callNames}`);
     return locks(this.calls, options);
   }
 
@@ -215,7 +221,6 @@ export class Client extends Keys {
    * }
    */
   elect(name: string, value: string, options: ElectOptions = {}): Election {
-    this.calls.settings.checkOptions('elect', options, 'ttl signal');
     return new Election(this.calls, name, value, options);
   }
 
@@ -244,18 +249,18 @@ export class Client extends Keys {
     prefix: string,
     options?: ConfigOptions<T>,
   ): Promise<Config<T>>;
-  config<T extends object>(
+  async config<T extends object>(
     prefix: string,
     options: ConfigOptions<T> | CachedConfigOptions<T> = {},
   ): Promise<Config<T> | CachedConfig<T>> {
-    const { checkOptions } = this.calls.settings;
+    const { calls } = this;
     if ('maxAge' in options && options.maxAge !== undefined) {
-      checkOptions('config', options, `schema maxAge waitUntil ${callNames}`);
-      return cachedConfig(this.calls, prefix, options);
+      const names = `schema maxAge waitUntil ${callNames}`;
+      return cachedConfig(calls, prefix, calls.check('config', options, names));
     }
     const live: ConfigOptions<T> & { readonly maxAge?: unknown } = options;
-    checkOptions('config', live, `schema maxAge keep ${callNames}`);
-    return Config.open(this.calls, prefix, live);
+    const names = `schema maxAge keep ${callNames}`;
+    return Config.open(calls, prefix, calls.check('config', live, names));
   }
 }
 
@@ -263,17 +268,13 @@ export class Client extends Keys {
 function merged<T extends Range, Options extends object, List extends string>(
   { settings }: Calls,
   method: string,
-  range: T,
+  given: T,
   options: Options | undefined,
   names: NamesOf<Options, List>,
 ): T {
-  // The caller's type arguments have checked the names.
-  const check = settings.checkOptions as (method: string, options: unknown, known: string) => void;
-  check(method, range, `key ${rangeNames} ${names}`);
-  check(method, options, names);
-  const known = Object.entries(defined(options ?? {})).filter(([name]) =>
-    names.split(' ').includes(name),
-  );
+  const range = checked(settings, method, given, `key! ${rangeNames} ${names}`);
+  const more = defined(checked(settings, method, options as Options, names) ?? {});
+  const known = Object.entries(more).filter(([name]) => isListed(name, names));
   return known.length > 0 ? { ...range, ...Object.fromEntries(known) } : range;
 }
 
@@ -285,6 +286,7 @@ function merged<T extends Range, Options extends object, List extends string>(
  * @example
  * const db = connect('https://kv.example.com/t/acme', {
  *   token: process.env.QUORATE_TOKEN,
+ *   strict: true,
  *   onEvent: (event) => {
  *     if (event.type === 'retry') console.warn(event.request, event.error.code);
  *   },

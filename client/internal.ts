@@ -6,13 +6,15 @@
 // biome-ignore lint/performance/noBarrelFile: the root of a bundle
 export { cacheOwnerOf } from './cache-owner.ts';
 export { hasDefaults } from './cached-config.ts';
-export { checkOptions, refuseLostGuards } from './check-options.ts';
-export { revisionHeaders, withoutConditions } from './conditions.ts';
+export { checkOptions } from './check-options.ts';
+export { checkedFields } from './checked.ts';
+export { revisionHeaders } from './conditions.ts';
 export { startsOver } from './deadline.ts';
 export { invalid } from './errors.ts';
 export { isCreating, isFull } from './failures.ts';
 export { ignoringRevision } from './ignoring-revision.ts';
 export * from './index.ts';
+export { inheritedNames, withInherited } from './inherited.ts';
 export { inPath } from './item.ts';
 export { callsTo } from './options.ts';
 export { queryOf } from './query.ts';

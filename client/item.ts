@@ -268,9 +268,11 @@ export function inQuery(key: Key): string {
 }
 
 /** Percent-encodes a name as one segment of a path. `description` describes the name in an error. */
-export function inPath(name: string, description: string): string {
-  if (!/^(string|number)$/.test(typeof name))
+export function inPath(name: string, description: string, isStrict = false): string {
+  if (!/^(string|number)$/.test(typeof name)) {
+    if (isStrict) throw invalid(`${description} must be a string`);
     warnOnce(`${description} must be a string; this one becomes "${name}"`);
+  }
   // URL parsers remove these segments even when encoded, so the request would reach another route.
   if (/^\.{0,2}$/.test(name)) throw invalid(`${description} cannot be "${name}" in a URL`);
   return encodeURIComponent(wellFormed(String(name), description));

@@ -3,14 +3,13 @@
  * writes are fenced.
  */
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from './calls.ts';
-import { refuseLostGuards } from './check-options.ts';
 import {
   type Conditions,
   fenceHeaders,
   keyless,
   onceOf,
   revisionHeaders,
-  withoutConditions,
+  storeNames,
 } from './conditions.ts';
 import { Conflict } from './conflict.ts';
 import {
@@ -32,7 +31,7 @@ import {
   type Value,
   type WireItem,
 } from './item.ts';
-import { type List, type ListOptions, startList } from './list.ts';
+import { failedList, type List, type ListOptions, startList } from './list.ts';
 import {
   pathOf,
   queryOf,
@@ -47,14 +46,18 @@ import { historyReplaced, SameTenant } from './same-tenant.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import { inSession } from './session-reads.ts';
 import type { Shape } from './shape.ts';
+import { orFailing, refuseEmptyBounds, refuseInvalidDates } from './strict.ts';
 import { type Duration, wireTtl } from './time.ts';
 import { transact } from './transaction/run.ts';
 import type { Transaction } from './transaction/types.ts';
 import {
   type AnyTxn,
-  hasWrites,
+  checkedTxn,
   type IncrementResult,
+  isRead,
   resultOf,
+  returnsValues,
+  stepsOf,
   type Txn,
   type TxnResponse,
   type TxnResult,
@@ -99,9 +102,9 @@ export interface UpdateOptions extends CallOptions {
 }
 
 export const callNames = 'timeout signal';
-export const rangeNames = 'prefix start end';
+export const rangeNames = 'prefix! start end';
 const readNames = `revision at minRevision consistency maxStaleness via ${callNames}`;
-const writeNames = `ifRevision once ${callNames}`;
+const writeNames = `ifRevision! once! ${callNames}`;
 
 export interface PutResult {
   /** The revision of this write. */
@@ -158,7 +161,7 @@ export class Keys {
    */
   get(key: Key, options?: ReadOptions): Promise<Item | null>;
   async get(key: Key, options: ReadOptions & MaybeTyped = {}): Promise<Item<unknown> | null> {
-    this.calls.settings.checkOptions('get', options, `schema ${readNames}`);
+    options = this.calls.check('get', options, `schema ${readNames}`);
     const chosen = this.calls.begin({
       ...options,
       consistency: options.consistency ?? this.consistency,
@@ -188,7 +191,7 @@ export class Keys {
     keys: readonly Key[],
     options: GetManyOptions & MaybeTyped = {},
   ): Promise<(Item<unknown> | null)[]> {
-    this.calls.settings.checkOptions('getMany', options, `schema revision ${callNames}`);
+    options = this.calls.check('getMany', options, `schema revision ${callNames}`);
     if (!Array.isArray(keys)) throw invalid('the keys must be an array');
     let { schema, revision, timeout, signal } = options;
     const limits = this.calls.begin({ timeout, signal });
@@ -240,17 +243,14 @@ export class Keys {
    */
   put(key: Key, value: Value, options?: PutOptions): Promise<PutResult>;
   async put(key: Key, given: unknown, options: PutOptions & MaybeTyped = {}): Promise<PutResult> {
-    this.calls.settings.checkOptions(
-      'put',
-      withoutConditions(options),
-      `ttl lease schema ${writeNames}`,
-    );
+    options = this.calls.check('put', options, `ttl lease schema ${writeNames}`, storeNames);
     const { ttl, lease, schema } = options;
     const query = queryOf({
       ttl: ttl && wireTtl(ttl),
       lease: typeof lease === 'object' ? lease.id : lease,
     });
     this.mayWrite(key);
+    if (this.calls.settings.strict) refuseInvalidDates(given);
     const limits = this.calls.begin(options);
     const body = schema
       ? (await within(limits, encodeTyped(schema, key, given))).body
@@ -270,7 +270,7 @@ export class Keys {
     key: Key,
     options: WriteOptions & { readonly ttl: Duration },
   ): Promise<PutResult | null> {
-    this.calls.settings.checkOptions('touch', withoutConditions(options), `ttl ${writeNames}`);
+    options = this.calls.check('touch', options, `ttl ${writeNames}`, storeNames);
     this.mayWrite(key);
     const request = {
       method: 'POST',
@@ -289,10 +289,11 @@ export class Keys {
    * const { value, exceeded } = await db.increment('rate/ann', { ttl: '1m', max: 100 });
    */
   async increment(key: Key, options: IncrementOptions = {}): Promise<Counter> {
-    this.calls.settings.checkOptions(
+    options = this.calls.check(
       'increment',
-      withoutConditions(options, keyless),
-      `by ttl min max once ${callNames}`,
+      options,
+      `by! ttl min! max! once! ${callNames}`,
+      keyless,
     );
     this.mayWrite(key);
     const request = {
@@ -316,7 +317,7 @@ export class Keys {
     what: Key | Exclude<Range, { key: Key }>,
     options: WriteOptions = {},
   ): Promise<{ readonly deleted: number; readonly revision: number }> {
-    this.calls.settings.checkOptions('delete', withoutConditions(options), writeNames);
+    options = this.calls.check('delete', options, writeNames, storeNames);
     if (typeof what !== 'object' || !what || ArrayBuffer.isView(what))
       return this.writeKey(what, options, {
         method: 'DELETE',
@@ -324,10 +325,11 @@ export class Keys {
         shape: deletedShape,
       });
     if (options.ifRevision !== undefined) throw invalid('ifRevision works only with a single key');
-    this.calls.settings.checkOptions('delete', withoutConditions(options, keyless), writeNames);
-    this.calls.settings.checkOptions('delete', what as Range, `key ${rangeNames}`);
-    refuseLostBound(what);
-    const path = `/v1/kv?${rangeQuery(what)}`;
+    this.calls.check('delete', options, writeNames, keyless);
+    const range = this.calls.check('delete', what as Range, `key! ${rangeNames}`);
+    refuseLostBound(range);
+    if (this.calls.settings.strict) refuseEmptyBounds(range);
+    const path = `/v1/kv?${rangeQuery(range)}`;
     return this.write(options, { method: 'DELETE', path, shape: deletedShape }, {});
   }
 
@@ -356,14 +358,17 @@ export class Keys {
     range: Exclude<Range, { key: Key }>,
     options: ListOptions & MaybeTyped = {},
   ): Promise<List<unknown>> & AsyncIterable<Item<unknown>> {
-    this.calls.settings.checkOptions('list', range, rangeNames);
-    this.calls.settings.checkOptions(
-      'list',
-      options,
-      `schema order limit cursor keysOnly valueBytes ${readNames}`,
-    );
-    const { consistency = this.consistency } = options;
-    return startList(this.calls, range, { ...options, consistency });
+    const start = () => {
+      range = this.calls.check('list', range, rangeNames);
+      options = this.calls.check(
+        'list',
+        options,
+        `schema order limit cursor keysOnly valueBytes ${readNames}`,
+      );
+      const { consistency = this.consistency } = options;
+      return startList(this.calls, range, { ...options, consistency });
+    };
+    return orFailing(this.calls.settings, start, failedList);
   }
 
   /**
@@ -395,13 +400,11 @@ export class Keys {
     options: UpdateOptions & MaybeTyped = {},
   ): Promise<unknown> {
     this.mayWrite(key);
-    this.calls.settings.checkOptions(
-      'update',
-      withoutConditions(options, ['kv_fence']),
-      `schema as ttl ${callNames}`,
-    );
+    options = this.calls.check('update', options, `schema as ttl ${callNames}`, ['kv_fence']);
     const { as = 'json', schema, timeout, signal, ttl } = options;
-    const kv_fence = fenceHeaders(options as Conditions, this.fence)['kv-fence'];
+    const kv_fence = fenceHeaders(options as Conditions, this.fence, this.calls.settings.strict)[
+      'kv-fence'
+    ];
     const path = pathOf(
       key,
       queryOf({ ttl: ttl === undefined || ttl === null ? undefined : wireTtl(ttl) }),
@@ -452,19 +455,11 @@ export class Keys {
     txn: AnyTxn,
     options: TxnOptions = {},
   ): Promise<TxnResponse<TxnResult | IncrementResult>> {
-    this.calls.settings.checkOptions(
-      'txn',
-      withoutConditions(options, keyless),
-      `once ${callNames}`,
-    );
+    options = this.calls.check('txn', options, `once! ${callNames}`, keyless);
     if (typeof txn === 'function')
       throw invalid('txn() needs comparisons and operations; pass a function to transaction()');
-    if (this.calls.settings.strict) {
-      refuseLostGuards('txn', txn);
-      for (const step of [...(txn.then ?? []), ...(txn.else ?? [])])
-        refuseLostGuards(step.type, step);
-    }
-    const { results, tenant_id: _, ...response } = await this.sendTxn(txn, options);
+    const body = checkedTxn(txn, this.calls.settings.strict);
+    const { results, tenant_id: _, ...response } = await this.sendTxn(body, options);
     return { ...response, results: results.map(resultOf) };
   }
 
@@ -496,17 +491,26 @@ export class Keys {
   private sendTxn(txn: AnyTxn, options: TxnOptions & Conditions): Promise<WireTxnResult> {
     const body = requestJson(wireOf(txn));
     refuseLarge(body, txnBytesMax, 'txn-too-large');
-    for (const step of [...(txn.then ?? []), ...(txn.else ?? [])])
+    const steps = stepsOf(txn);
+    for (const step of steps)
       if (step.type === 'put' || step.type === 'increment') this.mayWrite(step.key, 'warn');
     const conditions: Conditions = options ?? {};
-    const fence = fenceHeaders(conditions, this.fence);
-    const once = onceOf(conditions) ?? (this.calls.settings.once || (txn.compare ?? []).length > 0);
+    const { strict, once: isDefault = false } = this.calls.settings;
+    const fence = fenceHeaders(conditions, this.fence, strict);
+    // The service stores at most 16 KiB of values for a retry, and the default must not cause an error.
+    const once =
+      onceOf(conditions, strict) ??
+      ((txn.compare ?? []).length > 0 || (isDefault && !steps.some(returnsValues)));
     return this.calls.json({
       method: 'POST',
       path: '/v1/txn',
       kind: 'read',
       // A lock fences only its writes, but an explicit fence always applies.
-      ...(hasWrites(txn) ? asWrite(once, fence) : conditions.kv_fence ? { headers: fence } : {}),
+      ...(!steps.every(isRead)
+        ? asWrite(once, fence)
+        : conditions.kv_fence
+          ? { headers: fence }
+          : {}),
       body,
       shape: txnShape,
       options,
@@ -523,8 +527,9 @@ export class Keys {
     condition = revisionHeaders(options),
   ): Promise<T> {
     refuseLarge(request.body ?? '', valueBytesMax, 'value-too-large');
-    const headers = { ...fenceHeaders(options, this.fence), ...condition };
-    const once = (onceOf(options) ?? this.calls.settings.once) || Object.keys(condition).length > 0;
+    const { strict, once: isDefault } = this.calls.settings;
+    const headers = { ...fenceHeaders(options, this.fence, strict), ...condition };
+    const once = (onceOf(options, strict) ?? isDefault) || Object.keys(condition).length > 0;
     return this.calls.json({ ...request, ...asWrite(once, headers), options });
   }
 

@@ -199,9 +199,8 @@ export class Lease {
    * const lease = await db.leases.grant('10s');
    * await lease.end();
    */
-  end(options: CallOptions = {}): Promise<void> {
-    this.calls.settings.checkOptions('end', options, 'timeout signal');
-    const { timeout, signal } = options;
+  async end(options: CallOptions = {}): Promise<void> {
+    const { timeout, signal } = this.calls.check('end', options, 'timeout signal');
     const limits = stopRenewing(this.renewal, this.calls.settings.timeoutMs);
     const chosen = { timeout: timeout ?? limits.options.timeout, signal };
     return revokeLease(this.calls, this.id, { single: limits.single && !timeout, options: chosen });
@@ -222,8 +221,10 @@ export class Leases {
    * @example
    * for (const { id, ttl, keys } of await db.leases.list({ keys: true })) console.log(id, ttl, keys);
    */
-  list(options: CallOptions & { readonly keys?: boolean } = {}): Promise<readonly LeaseState[]> {
-    this.calls.settings.checkOptions('leases.list', options, 'keys timeout signal');
+  async list(
+    options: CallOptions & { readonly keys?: boolean } = {},
+  ): Promise<readonly LeaseState[]> {
+    options = this.calls.check('leases.list', options, 'keys timeout signal');
     return leases(this.calls, options);
   }
 
@@ -237,7 +238,7 @@ export class Leases {
    * await lease.end(); // deletes instances/a
    */
   async grant(ttl: Duration, options: CallOptions = {}): Promise<Lease> {
-    this.calls.settings.checkOptions('leases.grant', options, 'timeout signal');
+    options = this.calls.check('leases.grant', options, 'timeout signal');
     const { id, renewal } = await grantLease(this.calls, ttl, options);
     return new Lease(this.calls, id, renewal);
   }

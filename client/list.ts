@@ -72,6 +72,15 @@ export function startList(calls: Calls, range: Range, options: ListOptions & May
   return Object.assign(collected, { [Symbol.asyncIterator]: stream });
 }
 
+/** A list that throws, whether the caller awaits it or iterates over it. */
+export function failedList(error: unknown): ReturnType<typeof startList> {
+  const failure = Promise.reject<never>(error);
+  async function* stream() {
+    yield await failure;
+  }
+  return Object.assign(failure, { [Symbol.asyncIterator]: stream });
+}
+
 /** Yields at least one page. The cursor keeps all pages at the revision of the first. */
 export async function* pagesOf(
   calls: Calls,

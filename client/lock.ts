@@ -67,7 +67,7 @@ class FencedKeys extends Keys {
     this.token = token;
     this.lease = lease;
     this.handle = { name, token, lease, retire };
-    this.path = pathOf(kind, name);
+    this.path = pathOf(calls, kind, name);
   }
 
   protected async free(limits: Pick<ApiRequest, 'single' | 'options'>): Promise<void> {
@@ -155,7 +155,7 @@ export class ManualLock extends FencedKeys {
    * await held.renew();
    */
   async renew(options: CallOptions = {}): Promise<void> {
-    this.calls.settings.checkOptions('renew', options, 'timeout signal');
+    options = this.calls.check('renew', options, 'timeout signal');
     await lockRenewal(this.calls, this.path, this.handle)({ options });
   }
 
@@ -166,8 +166,8 @@ export class ManualLock extends FencedKeys {
    * const handle = await db.acquireLock('locks/import');
    * await db.heldLock(handle).release();
    */
-  release(options: CallOptions = {}): Promise<void> {
-    this.calls.settings.checkOptions('release', options, 'timeout signal');
+  async release(options: CallOptions = {}): Promise<void> {
+    options = this.calls.check('release', options, 'timeout signal');
     return this.free({ options });
   }
 }
@@ -185,7 +185,8 @@ export interface WireAcquisition {
   readonly expires_in: number;
 }
 
-const pathOf = (kind: Contender['kind'], name: string) => `/v1/${kind}/${inPath(name, 'a name')}`;
+const pathOf = ({ settings }: Calls, kind: Contender['kind'], name: string) =>
+  `/v1/${kind}/${inPath(name, 'a name', settings.strict)}`;
 
 /** The token alone does not identify a holder, because tokens repeat after a tenant is emptied. */
 const holderHeaders = ({ token, lease }: LockHandle) => ({
@@ -236,7 +237,7 @@ async function contend<T>(
   { ttl = '30s', wait, owner = '', signal }: LockOptions,
   hold: (handle: LockHandle, renew: Renew, turn: Turn) => Promise<T>,
 ): Promise<T> {
-  const path = pathOf(kind, name);
+  const path = pathOf(calls, kind, name);
   const untilMs = nowMs() + (wait === undefined ? Infinity : msOf(wait));
   const contender: Contender = {
     kind,
@@ -281,12 +282,18 @@ export class Election implements AsyncIterable<Lock> {
     return cancellable(this.options.signal, (signal) => this.terms(signal));
   }
 
+  /** `elect` returns no promise that a strict client could reject, so the election's calls check its options. */
+  private checkedOptions(): ElectOptions {
+    return this.calls.check('elect', this.options, 'ttl signal');
+  }
+
   private async *terms(signal: AbortSignal): AsyncGenerator<Lock, void, undefined> {
+    const options = this.checkedOptions();
     while (!signal.aborted) {
       let term: Lock;
       try {
         term = await acquire(this.calls, 'elections', this.name, {
-          ...this.options,
+          ...options,
           owner: this.value,
           signal,
         });
@@ -309,13 +316,14 @@ export class Election implements AsyncIterable<Lock> {
    * const leader = await db.elect('locks/scheduler', '').leader();
    */
   async leader(options: CallOptions = {}): Promise<{ value: string; token: number } | null> {
-    this.calls.settings.checkOptions('leader', options, 'timeout signal');
+    this.checkedOptions();
+    options = this.calls.check('leader', options, 'timeout signal');
     const { held, value, token, blocked_by } = await this.calls.read<{
       held: boolean;
       blocked_by?: object;
       value: string;
       token: number;
-    }>(`/v1/elections/${inPath(this.name, 'a name')}`, { held: 'boolean' }, options);
+    }>(pathOf(this.calls, 'elections', this.name), { held: 'boolean' }, options);
     return held && !blocked_by ? { value, token } : null;
   }
 }

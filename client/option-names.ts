@@ -1,8 +1,15 @@
-/** Lets the compiler check a list of option names, separated by spaces, against the options' type. */
+/**
+ * Lets the compiler check a list of option names, separated by spaces, against the options' type.
+ *
+ * A `!` follows each guard: an option without which a call has no condition or limit, or reaches more
+ * than it should. A strict client refuses a guard that is present but empty. Decide this when you add
+ * an option, because a later `!` would break programs.
+ */
 
 type Words<List> = List extends `${infer First} ${infer Rest}`
-  ? First | Words<Rest>
-  : Exclude<List, ''>;
+  ? Name<First> | Words<Rest>
+  : Exclude<Name<List>, ''>;
+type Name<Word> = Word extends `${infer Guard}!` ? Guard : Word;
 type Keys<Options> = Options extends unknown ? keyof Options & string : never;
 type Mismatch<Options, List> =
   | Exclude<Keys<Options>, Words<List>>

@@ -1,10 +1,12 @@
 /** The arguments of `connect`: the service's address, credentials and limits. */
 import { type Binding, Calls } from './calls.ts';
-import { checkOptions, checkStrictly } from './check-options.ts';
+import { checkOptions } from './check-options.ts';
+import { checked } from './checked.ts';
 import { invalid } from './errors.ts';
 import type { EventHandler } from './events.ts';
 import { pageLocation } from './failures.ts';
 import { inPath } from './item.ts';
+import type { NamesOf } from './option-names.ts';
 import { noStore } from './send.ts';
 import { type Duration, msOf } from './time.ts';
 
@@ -20,8 +22,8 @@ export interface ConnectOptions {
    */
   readonly tenant?: string | undefined;
   /**
-   * Makes a call throw `invalid-value`, before it sends anything, if an option is unknown, or if a
-   * condition or limit such as `ifRevision` or `max` is undefined. Default: false.
+   * Makes a call fail with `invalid-value`, before it sends anything, if an option is unknown, if a guard
+   * such as `ifRevision` or `max` is undefined, or if a delete has an empty prefix. Default: false.
    */
   readonly strict?: boolean | undefined;
   /** Time limit for a call, including retries. Default: `30s`, for each page of a list. */
@@ -29,8 +31,8 @@ export interface ConnectOptions {
   /** Time limit for a single attempt. Default: `5s`. */
   readonly attemptTimeout?: Duration | undefined;
   /**
-   * The default for each write's `once`, so that it is retried when a deployment or a crash leaves its
-   * outcome unknown. Such writes cost more. Default: false.
+   * The default for `once` in `put`, `touch`, `increment`, `delete`, and a `txn` that returns no stored
+   * values. They are then retried if a restart leaves their outcome unknown, but cost more. Default: false.
    */
   readonly once?: boolean | undefined;
   /** The maximum number of calls in flight. Default: 64. */
@@ -53,8 +55,8 @@ export interface ConnectOptions {
   readonly cf?: unknown;
   /**
    * In a Worker, pass `(work) => ctx.waitUntil(work)`. Work under a lock or in `remember` can then
-   * continue for up to 30 s after the response, or after the visitor has disconnected. A client of
-   * `openStore` does not need it.
+   * continue for up to 30 s after the response, or after the visitor has disconnected. A client from
+   * `openTenant` or `openStore` does not need it.
    */
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   /**
@@ -69,18 +71,26 @@ export type Service = string | URL | readonly (string | URL)[] | Binding;
 
 const ownPath = /^\/(?![/\\])/;
 
-export function callsTo(service: Service, options: ConnectOptions): Calls {
-  const { token, tenant, timeout = '30s', attemptTimeout = '5s' } = options;
-  const known =
-    'token tenant strict timeout attemptTimeout once concurrency queue breaker consistency after cf waitUntil onEvent';
-  const check = options.strict ? checkStrictly : checkOptions;
-  check('connect', options, known);
+const names =
+  'token tenant! strict timeout attemptTimeout once! concurrency queue breaker consistency after cf waitUntil onEvent';
+
+/** `defaults` replaces the time limits that a client has unless `given` sets them. */
+export function callsTo(
+  service: Service,
+  given: ConnectOptions,
+  defaults: readonly [timeout: Duration, attemptTimeout: Duration] = ['30s', '5s'],
+): Calls {
+  const strict = Boolean(given.strict);
+  const known: NamesOf<ConnectOptions, typeof names> = names;
+  const options = checked({ strict, checkOptions }, 'connect', given, known);
+  const { token, tenant, timeout = defaults[0], attemptTimeout = defaults[1] } = options;
   // A binding is a Proxy, so checking it for a `fetch` property does not work.
   const isUrls = typeof service === 'string' || service instanceof URL || Array.isArray(service);
-  const binding = isUrls ? pathOnServer(service) : (service as Binding);
+  const onServer = pathOnServer(service);
+  const binding = onServer?.binding ?? (isUrls ? null : (service as Binding));
   // A binding reaches its service regardless of the host name.
-  const given = [binding ? 'https://quorate' : service].flat().map(String);
-  const urls = (given.length > 0 ? given : ['']).flatMap(urlsIn);
+  const texts = [binding ? 'https://quorate' : service].flat().map(String);
+  const urls = (texts.length > 0 ? texts : ['']).flatMap(urlsIn);
   const bases = urls.map((url) => baseOf(url, tenant));
   if (new Set(bases.map((base) => /\/t\/[^/]+$/.exec(base)?.[0])).size > 1)
     throw invalid('all URLs must name the same tenant');
@@ -88,7 +98,8 @@ export function callsTo(service: Service, options: ConnectOptions): Calls {
     ...options,
     binding,
     bases,
-    checkOptions: check,
+    checkOptions,
+    strict,
     // A promise of a token also needs the call's time limit.
     token: typeof token === 'object' ? () => token : token,
     // A string would give all writes the same key.
@@ -98,16 +109,19 @@ export function callsTo(service: Service, options: ConnectOptions): Calls {
     listMs: options.timeout ? msOf(timeout) : Infinity,
     attemptMs: msOf(attemptTimeout),
     emit: options.onEvent ?? (() => {}),
+    ...onServer,
   });
   calls.session.resume(String(options.after));
   return calls;
 }
 
 /** A framework runs a page's code on the server too, so a client of a path fails only when it is used there. */
-function pathOnServer(service: unknown): Binding | null {
+function pathOnServer(service: unknown) {
   if (typeof service !== 'string' || !ownPath.test(service) || pageLocation()) return null;
   const message = `${service} works only in a browser; use a URL or a binding`;
-  return { fetch: () => Promise.reject(invalid(message)) };
+  const binding: Binding = { fetch: () => Promise.reject(invalid(message)) };
+  // An open circuit, or a token function that needs a browser, would hide that message.
+  return { binding, breaker: false, token: undefined };
 }
 
 /** Splits a list at its commas. A comma in the path of a URL stays there. */

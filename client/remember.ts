@@ -11,6 +11,7 @@ import { Keys, refuseLarge, valueBytesMax } from './keys.ts';
 import { ResultNotStored } from './result-not-stored.ts';
 import { type MaybeTyped, type Schema, validate } from './schema.ts';
 import { parse } from './shape.ts';
+import { refuseInvalidDates } from './strict.ts';
 import { after, childOf, type Duration, msOf, nowMs, pause } from './time.ts';
 import { itemOf, warnIfAltered } from './typed.ts';
 import { outlive, unattendedMs } from './wait-until.ts';
@@ -60,10 +61,11 @@ const ttlMaxMs = 9e12;
 
 export async function remember(calls: Calls, key: Key, work: Work<unknown>, options: Options) {
   const { ttl, claimTtl = '30s', reject, schema, signal } = options;
+  const { strict } = calls.settings;
   for (const duration of [claimTtl, typeof ttl === 'function' ? undefined : ttl])
     checkDuration(duration);
-  const wait = limitOf('wait', options.wait, msOf);
-  const timeout = limitOf('timeout', options.timeout, checkDuration);
+  const wait = limitOf('wait', options.wait, msOf, strict);
+  const timeout = limitOf('timeout', options.timeout, checkDuration, strict);
   if (schema && !schema['~standard']?.validate) throw invalid('schema must be a Standard Schema');
   if (reject && typeof reject !== 'function') throw invalid('reject must be a function');
   const sinceMs = nowMs();
@@ -85,7 +87,7 @@ export async function remember(calls: Calls, key: Key, work: Work<unknown>, opti
     const claim = new Claim(calls, key, claimTtl);
     ({ item, revision } = await outlive(calls, claim.take(item, signal)));
     if (item && stateOf(item).claim === claim.id)
-      return outlive(calls, run(claim, item, work, { ...options, claimTtl, timeout }));
+      return outlive(calls, run(claim, item, work, { ...options, claimTtl, timeout }, strict));
   }
 }
 
@@ -109,11 +111,17 @@ function checkDuration(duration: Duration | undefined): void {
 }
 
 /** Version 0.6.0 ignores `wait` and `timeout`, so a working program may pass invalid ones. */
-function limitOf(name: string, limit: Duration | undefined, check: (limit: Duration) => unknown) {
+function limitOf(
+  name: string,
+  limit: Duration | undefined,
+  check: (limit: Duration) => unknown,
+  isStrict = false,
+) {
   try {
     if (limit !== undefined) check(limit);
     return limit;
   } catch (cause) {
+    if (isStrict) throw cause;
     warnOnce(`remember() ignores its invalid ${name}: ${cause}`);
     return undefined;
   }
@@ -171,12 +179,13 @@ async function nextResult(
   return null;
 }
 
-function run(claim: Claim, claimed: Item, work: Work<unknown>, options: Options) {
+function run(claim: Claim, claimed: Item, work: Work<unknown>, options: Options, isStrict = false) {
   const { schema, timeout } = options;
   return claim.hold(claimed, async (signal) => {
     const result = await (timeout ? limited(claimed, work, signal, timeout) : work({ signal }));
     try {
       const what = `the result for ${claimed.key}`;
+      if (isStrict) refuseInvalidDates(result);
       const output = schema && (await validate(schema, result, what));
       const text = encodeValue({ done: claim.id, value: result }, what, !!schema) as string;
       refuseLarge(text, valueBytesMax, 'value-too-large');

@@ -28,7 +28,8 @@ export interface Settings {
   /** The limit for all pages of a list together. Unlike `timeoutMs`, it has no default. */
   readonly listMs: number;
   readonly attemptMs: number;
-  readonly once?: boolean;
+  /** The default for the `once` of writes that return no stored values. */
+  readonly once?: boolean | undefined;
   readonly concurrency?: number | undefined;
   readonly queue?: number | undefined;
   readonly breaker?: boolean | undefined;

@@ -5,6 +5,7 @@ import { QuorateError } from './errors.ts';
  * The outcome is always `unknown`, because the work has taken effect, and another call may repeat it.
  */
 export class ResultNotStored extends QuorateError {
+  /** @internal */
   protected static override readonly quorateClass = 'ResultNotStored';
   /** The work's result. It is not enumerable, so that logging the error reveals no secret. */
   declare readonly result: unknown;

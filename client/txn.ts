@@ -1,5 +1,6 @@
 /** Transactions: the body of `POST /v1/txn`, whose keys and values may also be bytes. */
 // biome-ignore-all lint/suspicious/noExplicitAny: no other type of a comparison both has a `key` and accepts a range.
+import { checkedFields } from './checked.ts';
 import {
   type Counter,
   counterOf,
@@ -17,7 +18,9 @@ import {
   type WireItem,
 } from './item.ts';
 import { defined, type Range, refuseLostBound } from './query.ts';
+import { refuseEmptyBounds } from './strict.ts';
 import type { Duration } from './time.ts';
+import { mapParts, partNames, txnNames } from './txn-parts.ts';
 import { warnOnce } from './warn.ts';
 
 /** The most comparisons, and the most operations in a branch. */
@@ -150,9 +153,26 @@ export function resultOf(result: WireTxnResult['results'][number]): TxnResult | 
   return result.type === 'increment' ? counterOf(result) : result;
 }
 
-/** Returns whether the transaction may change anything. */
-export function hasWrites({ then = [], else: otherwise = [] }: AnyTxn): boolean {
-  return [...then, ...otherwise].some(({ type }) => type !== 'get' && type !== 'list');
+/** Returns the operations of both branches. */
+export const stepsOf = (txn: AnyTxn) => [...(txn.then ?? []), ...(txn.else ?? [])];
+
+export const isRead = ({ type }: { readonly type: string }) => type === 'get' || type === 'list';
+
+/** Whether the operation's result may contain stored keys or values. */
+export const returnsValues = (step: Part & { readonly type: string }) => isRead(step) || step.prev;
+
+/** A comparison or an operation. The API also accepts a few fields that the client's types leave out. */
+type Part = (Operation | IncrementOperation | TouchOperation | Compare | RangeCompare) &
+  Partial<Record<'encoding' | 'revision' | 'count_only' | 'prev', unknown>>;
+
+/** Returns a caller's transaction with the fields that it and its parts inherit. Throws a strict client's refusals. */
+export function checkedTxn(given: AnyTxn, isStrict: boolean | undefined): AnyTxn {
+  const whole: AnyTxn & { readonly tenant_id?: string } = given;
+  return mapParts(checkedFields(isStrict, 'txn', whole, txnNames), (part: Part) => {
+    const fields = checkedFields(isStrict, 'txn', part, partNames);
+    if (isStrict && Object(fields).type === 'delete') refuseEmptyBounds(fields);
+    return fields;
+  });
 }
 
 export function wireOf(txn: AnyTxn): object {

@@ -19,6 +19,7 @@ import {
 import type { Schema } from './schema.ts';
 import { firstTenant, tenantIdOf } from './session.ts';
 import { parse } from './shape.ts';
+import { refuseInvalidDates } from './strict.ts';
 import { conflictPauseMs, nowMs, pause } from './time.ts';
 import { textOf } from './transaction/keys.ts';
 import { txnShape, type WireTxnResult, wireOf } from './txn.ts';
@@ -67,9 +68,7 @@ export async function update(target: UpdateTarget, edit: Edit, limits: Limits): 
     const { wire, tenantId } = await reader.read();
     const item = wire ? new Item(wire) : null;
     const edited =
-      refused && refused.item === JSON.stringify(wire)
-        ? refused.edited
-        : apply(edit, target.key, item);
+      refused && refused.item === JSON.stringify(wire) ? refused.edited : apply(edit, target, item);
     const { value, body } = await within(limits, edited);
     if (body === undefined) return value;
     needTime(reserveMs);
@@ -198,13 +197,14 @@ class Reader {
 /** Returns no body if nothing is to be written. */
 async function apply(
   { change, as, schema }: Edit,
-  key: Key,
+  { key, calls }: UpdateTarget,
   item: Item | null,
 ): Promise<{ value: unknown; body?: Body }> {
   const stored = async () => (item ? editable(item, as, schema) : undefined);
   const next = await change(await stored());
   // `change` may have modified its argument.
   if (next === undefined) return { value: await stored() };
+  if (calls.settings.strict) refuseInvalidDates(next);
   if (schema) return encodeTyped(schema, key, next);
   const isText = as === 'json' && typeof next === 'string';
   return { value: next, body: isText ? JSON.stringify(next) : encodeValue(next, 'the new value') };

@@ -1,6 +1,6 @@
 /** Operations that share a transaction with a rate limit's check, and so run only if it admits them. */
 import type { Duration, Item, Key, Operation, Schema, TxnResult, Value } from '../index.ts';
-import { invalid, itemOf } from '../internal.ts';
+import { invalid, itemOf, withInherited } from '../internal.ts';
 import type { TimedDecision } from './limits.ts';
 
 export type Guarded<Result, Name extends string = string> = TimedDecision<Name> &
@@ -58,7 +58,9 @@ export function guardOf<Name extends string>(
         async ([{ item }]) => item && ((await itemOf(item.toJSON(), schema)) as Item<T>),
       ),
     put: (key, value, options) =>
-      run([{ ...options, type: 'put', key, value }], (_, revision) => ({ revision })),
+      run([{ ...withInherited(options, 'ttl lease'), type: 'put', key, value }], (_, revision) => ({
+        revision,
+      })),
     delete: (key, options?: object) =>
       run([{ ...options, type: 'delete', key }], ([{ deleted }], revision) => ({
         deleted,

@@ -2,7 +2,7 @@
  * `quorate-client/admin` manages tenants and their API tokens (docs/reference/client-reference.md). Settings and results
  * have the field names of the HTTP API.
  *
- *   const admin = connectAdmin('https://kv.example.com', { token });
+ *   const admin = connectAdmin('https://kv.example.com', { token, strict: true });
  *   await admin.tenants.create('acme', { labels: { plan: 'gold' } });
  */
 import type { ApiRequest, Calls } from '../calls.ts';
@@ -10,13 +10,13 @@ import type { Conditions } from '../conditions.ts';
 import type { Binding, CallOptions, ConnectOptions, Duration, Service } from '../index.ts';
 import {
   callsTo,
+  checkedFields,
   inPath,
   invalid,
   QuorateError,
   queryOf,
-  refuseLostGuards,
   revisionHeaders,
-  withoutConditions,
+  warnOnce,
 } from '../internal.ts';
 
 /** One of Cloudflare's location hints. */
@@ -196,7 +196,7 @@ export interface Admin<T extends Tenants = Tenants, in _Methods = keyof T, _Defe
   readonly tokens: Tokens;
 }
 
-export type AdminOptions = Omit<ConnectOptions, 'tenant' | 'consistency' | 'after'>;
+export type AdminOptions = Omit<ConnectOptions, 'tenant' | 'once' | 'consistency' | 'after'>;
 
 /**
  * Sends no request. `service` is the deployment's URL, the URLs of its nodes, a service binding, or a
@@ -208,17 +208,23 @@ export function connectAdmin(service: Service, options?: AdminOptions): Admin<Er
 /** `ReturnType` uses this signature, so a program's own implementation needs no `erase`. */
 export function connectAdmin(service: Service, options?: AdminOptions): Admin;
 export function connectAdmin(service: Service, options: AdminOptions = {}): Admin<ErasableTenants> {
-  const { timeout = '60s', attemptTimeout = '30s' } = options;
   // A service binding appears to have every property, but none of them is its own.
   const isStore = Object.hasOwn(Object(service), 'deployment');
   const target = isStore ? (service as Binding & { deployment: Binding }).deployment : service;
-  const calls = callsTo(target, { ...options, timeout, attemptTimeout });
+  const calls = callsTo(target, options, ['60s', '30s']);
+  if (calls.settings.once) {
+    const message = 'connectAdmin() has no option "once"; remove it';
+    if (calls.settings.strict) throw invalid(message);
+    warnOnce(message);
+  }
   if (calls.settings.bases.some((base) => /\/t\/[^/]+$/.test(new URL(base).pathname)))
     throw invalid('connectAdmin manages the whole deployment, so omit the tenant');
   return { tenants: tenantsOf(calls), tokens: tokensOf(calls) };
 }
 
 const callNames = 'timeout signal';
+const settingNames =
+  'size regions replicas local_reads quota_bytes requests_per_second history labels';
 const tenantShape = { name: 'string', id: 'string', revision: 'number', state: 'string' };
 const tokenShape = { id: 'string', scope: 'string', expires_at: 'string' };
 
@@ -226,7 +232,7 @@ const tokenShape = { id: 'string', scope: 'string', expires_at: 'string' };
 const repeatable = ['idempotency_key'] as const;
 
 function tenantsOf(calls: Calls): ErasableTenants {
-  const { checkOptions, strict } = calls.settings;
+  const { strict } = calls.settings;
   const pathOf = (name: string) => `/admin/tenants/${segment(name, 'a tenant name')}`;
 
   async function change(
@@ -250,14 +256,14 @@ function tenantsOf(calls: Calls): ErasableTenants {
 
   return {
     async create(name, settings = {}, options = {}) {
-      checkOptions('tenants.create', withoutConditions(options, repeatable), callNames);
-      if (strict) refuseLostGuards('tenants.create', settings);
-      const body = jsonOf(settings);
+      options = calls.check('tenants.create', options, callNames, repeatable);
+      const names = `${settingNames} jurisdiction! adopt`;
+      const body = jsonOf(checkedFields(strict, 'tenants.create', settings, names));
       // The name works as an idempotency key.
       return change({ method: 'PUT', path: pathOf(name), kind: 'once', body, options });
     },
     async get(name, options = {}) {
-      checkOptions('tenants.get', options, callNames);
+      options = calls.check('tenants.get', options, callNames);
       return calls.read<Tenant>(pathOf(name), tenantShape, options).catch((error) => {
         if (error instanceof QuorateError && error.code === 'tenant-not-found') return null;
         throw error;
@@ -265,24 +271,23 @@ function tenantsOf(calls: Calls): ErasableTenants {
     },
     list: (filter = {}) => listTenants(calls, filter),
     async update(name, settings, options = {}) {
-      checkOptions(
-        'tenants.update',
-        withoutConditions(options, ['if_match']),
-        `ifRevision ${callNames}`,
+      options = calls.check('tenants.update', options, `ifRevision! ${callNames}`, ['if_match']);
+      const path = pathOf(name);
+      const body = jsonOf(
+        checkedFields(strict, 'tenants.update', settings, `${settingNames} state`),
       );
-      const [path, body] = [pathOf(name), jsonOf(settings)];
       return change({ method: 'PATCH', path, kind: 'write', body, options }, options);
     },
     async delete(name, options = {}) {
       const purge = options.purge === true;
-      const rest = withoutConditions(options, ['if_match']);
-      if (purge) checkOptions('tenants.delete', rest, `purge id ifRevision ${callNames}`);
-      else
-        checkOptions(
-          'tenants.delete',
-          rest as Omit<typeof rest, 'id'>,
-          `purge ifRevision ${callNames}`,
+      if (strict && !purge && 'id' in Object(options))
+        throw invalid(
+          'tenants.delete() selects by "id" only with purge: true; add that, or omit "id"',
         );
+      const names = `purge ifRevision! ${callNames}`;
+      options = purge
+        ? calls.check('tenants.delete', options, `id! ${names}`, ['if_match'])
+        : calls.check('tenants.delete', options as Omit<DeleteOptions, 'id'>, names, ['if_match']);
       const id =
         purge && options.id !== undefined ? `&id=${segment(options.id, 'a tenant ID')}` : '';
       const path = `${pathOf(name)}?purge=${purge}${id}`;
@@ -291,9 +296,9 @@ function tenantsOf(calls: Calls): ErasableTenants {
       return { pending, ...(copies && { copies }) };
     },
     async erase(customer, options = {}) {
-      checkOptions('tenants.erase', withoutConditions(options, repeatable), callNames);
-      if (strict) checkOptions('tenants.erase', customer, 'id name backups');
-      const { id, name, backups } = customer ?? {};
+      options = calls.check('tenants.erase', options, callNames, repeatable);
+      const { id, name, backups } =
+        checkedFields(strict, 'tenants.erase', customer, 'id! name backups') ?? {};
       if (typeof id !== 'string') throw invalid("tenants.erase() needs the tenant's ID, as { id }");
       const body = jsonOf({ id, name, backups });
       const shape = { id: 'string', pending: 'boolean' };
@@ -316,8 +321,7 @@ interface TenantPage {
 }
 
 async function* listTenants(calls: Calls, filter: TenantFilter) {
-  calls.settings.checkOptions('tenants.list', filter, `label state ${callNames}`);
-  const { label, state } = filter;
+  const { label, state } = calls.check('tenants.list', filter, `label! state ${callNames}`);
   const shape = { items: [tenantShape], next_cursor: 'string null' } as const;
   const errors: string[] = [];
   let cursor: string | undefined;
@@ -332,23 +336,28 @@ async function* listTenants(calls: Calls, filter: TenantFilter) {
 }
 
 function tokensOf(calls: Calls): Tokens {
-  const { checkOptions, strict } = calls.settings;
+  const { strict } = calls.settings;
   const pathOf = (tenant: string) => `/t/${segment(tenant, 'a tenant name')}/v1/tokens`;
   return {
     async create(tenant, token, options = {}) {
-      checkOptions('tokens.create', options, callNames);
-      if (strict) refuseLostGuards('tokens.create', token);
-      const [path, body] = [pathOf(tenant), jsonOf(token)];
+      options = calls.check('tokens.create', options, callNames);
+      const path = pathOf(tenant);
+      const body = jsonOf(
+        checkedFields(strict, 'tokens.create', token, 'scope name prefixes! ttl'),
+      );
+      // An empty list, like an empty prefix in it, would grant all keys.
+      if (strict && (token?.prefixes?.length === 0 || token?.prefixes?.includes('')))
+        throw invalid('tokens.create() got an empty "prefixes"; to grant all keys, omit it');
       const shape = { ...tokenShape, token: 'string' };
       return calls.json({ method: 'POST', path, kind: 'write', body, shape, options });
     },
     async list(tenant, options = {}) {
-      checkOptions('tokens.list', options, callNames);
+      options = calls.check('tokens.list', options, callNames);
       const shape = { tokens: [tokenShape] } as const;
       return (await calls.read<{ tokens: Token[] }>(pathOf(tenant), shape, options)).tokens;
     },
     async revoke(tenant, id, options = {}) {
-      checkOptions('tokens.revoke', options, callNames);
+      options = calls.check('tokens.revoke', options, callNames);
       const path = `${pathOf(tenant)}/${segment(id, 'a token ID')}`;
       return calls.json({ method: 'DELETE', path, kind: 'write', shape: tokenShape, options });
     },

@@ -56,8 +56,10 @@ export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions
     async decrement(key: string) {
       const { last, forget } = refusalFor(key);
       if (last?.uncounted) last.uncounted -= 1;
-      else if (!isRefused((await db.increment(prefix + key, { by: -1, min: 0 })).value + 1))
-        forget();
+      else {
+        const { value } = await db.increment(prefix + key, { by: -1, min: 0, once: false });
+        if (!isRefused(value + 1)) forget();
+      }
     },
     async resetKey(key: string) {
       await db.delete(prefix + key, { once: true }).finally(() => noteReset(key));

@@ -96,7 +96,7 @@ const consistency = 'linearizable';
 
 /** Sends no request. */
 export function kvNamespace(db: Client, settings: KvOptions = {}): KvNamespace {
-  const { prefix = '', once } = settings;
+  const { prefix = '', once = false } = settings;
   checkOptions('kvNamespace', settings, 'prefix once');
   function keyOf(name: string): string {
     if (name === '' || String(name).includes('\0'))
@@ -141,7 +141,7 @@ export function kvNamespace(db: Client, settings: KvOptions = {}): KvNamespace {
       if (value.length > valueBytesMax) throw tooLarge(name);
       const expiresInMs = lifetimeOf(options ?? {});
       const then = writesOf({ key, value, metadata: JSON.parse(json), expiresInMs });
-      await db.txn({ then }, once === undefined ? {} : { once }).catch((error) => {
+      await db.txn({ then }, { once }).catch((error) => {
         throw error?.status === 413 ? tooLarge(name, error) : error;
       });
     },

@@ -4,7 +4,7 @@
  *   await OpenFeature.setProviderAndWait(quorateProvider(db));
  */
 import type { CachedConfigOptions, Client, Duration, QuorateError } from '../index.ts';
-import { hasDefaults, warnOnce } from '../internal.ts';
+import { hasDefaults, warnOnce, withInherited } from '../internal.ts';
 
 export interface ProviderOptions
   extends Pick<CachedConfigOptions<object>, 'waitUntil' | 'timeout'> {
@@ -19,7 +19,11 @@ export interface ProviderOptions
  * the global scope of a Worker, which cannot send requests.
  */
 export function quorateProvider(db: Client, options: ProviderOptions = {}) {
-  const { prefix = 'flags/', maxAge = '10s', ...rest } = options;
+  const {
+    prefix = 'flags/',
+    maxAge = '10s',
+    ...rest
+  } = withInherited(options, 'waitUntil timeout prefix maxAge');
   const cached = { ...rest, maxAge, [hasDefaults]: true };
 
   async function resolve<T>(name: string, type: string) {

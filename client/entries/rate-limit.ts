@@ -355,7 +355,9 @@ function settle(
       if (!isRefused) for (const { key, value } of stamps) remember(String(key), Number(value));
       // The request has been counted, so a failure must not change the decision. The next check tries again.
       if (keepMs && counter.value <= keepUpTo && (counter.resetsInMs ?? 0) < keepMs / 2)
-        await db.touch(operation.key, { ...options, ttl: `${keepMs}ms` }).catch(() => {});
+        await db
+          .touch(operation.key, { ...options, ttl: `${keepMs}ms`, once: false })
+          .catch(() => {});
       return budget(counter);
     },
   );

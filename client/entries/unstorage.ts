@@ -47,7 +47,10 @@ function driverOf(db: () => Client, { prefix = 'unstorage/', ttl }: DriverOption
 
   async function setItem(key: string, value: Value, options?: Pick<DriverOptions, 'ttl'>) {
     const seconds = options?.ttl ?? ttl ?? 0;
-    await db().put(prefix + key, value, { ttl: seconds === 0 ? undefined : `${seconds}s` });
+    await db().put(prefix + key, value, {
+      ttl: seconds === 0 ? undefined : `${seconds}s`,
+      once: false,
+    });
   }
 
   async function notify(listener: Listener, from: number, signal: AbortSignal) {
@@ -90,7 +93,9 @@ function driverOf(db: () => Client, { prefix = 'unstorage/', ttl }: DriverOption
       return items.filter(isItem).map(({ key }) => key.slice(prefix.length));
     },
     async clear(base = '') {
-      await db().delete({ prefix: prefix + base }, { once: true });
+      // A strict client refuses an empty prefix.
+      const range = prefix + base ? { prefix: prefix + base } : { start: '\0' };
+      await db().delete(range, { once: true });
     },
     async watch(listener: Listener) {
       const controller = new AbortController();

@@ -1,11 +1,14 @@
 /** One run of a transaction's callback. It records the reads, and buffers the writes. */
-import { refuseLostGuards } from '../check-options.ts';
+import { accepted, isListed } from '../check-options.ts';
+import { checkedFields } from '../checked.ts';
 import { Conflict } from '../conflict.ts';
 import type { Increment } from '../counter.ts';
 import { invalid } from '../errors.ts';
 import { encodeValue, type Key, type Value, type WireItem } from '../item.ts';
 import type { NamesOf } from '../option-names.ts';
+import { defined } from '../query.ts';
 import type { MaybeTyped } from '../schema.ts';
+import { refuseInvalidDates } from '../strict.ts';
 import { encodeForSchema, encodeTyped, itemOf } from '../typed.ts';
 import { keyExists, type Reads, tooLarge } from './commit.ts';
 import {
@@ -21,6 +24,8 @@ import {
 import type { Page, Snapshot } from './snapshot.ts';
 import type { Transaction, TransactionListOptions, TransactionPutOptions } from './types.ts';
 import { combined, incrementOf, itemAfter, putOf, type Write } from './writes.ts';
+
+type Bounded = Parameters<Transaction['list']>[0];
 
 const listedMax = 1_000;
 
@@ -53,7 +58,7 @@ export class TransactionAttempt {
           if (!Array.isArray(keys)) throw invalid('the keys must be an array');
           return Promise.all(Array.from(keys, idOf).map((id) => this.get(id, schema)));
         }),
-      list: (range: object, options?: TransactionListOptions & MaybeTyped) =>
+      list: (range: Bounded, options?: TransactionListOptions & MaybeTyped) =>
         this.reading(options, 'limit schema', (given) => this.list(range, given)),
       put: (key: Key, value: unknown, options?: TransactionPutOptions & MaybeTyped) =>
         this.writing(key, options, 'ttl lease schema', (given) => this.put(key, value, given)),
@@ -62,7 +67,7 @@ export class TransactionAttempt {
       delete: (key: Key, options?: object) =>
         this.writing(key, options, '', () => ({ type: 'delete' })),
       increment: (key: Key, options?: Increment) =>
-        this.writing(key, options, 'by ttl min max', incrementOf),
+        this.writing(key, options, 'by! ttl min! max!', incrementOf),
     };
     try {
       const result = await work(tx as Transaction);
@@ -90,7 +95,7 @@ export class TransactionAttempt {
     const result = (async () => {
       try {
         this.checkRunning();
-        return await read(onlyKnown<Options, List>(options, known));
+        return await read(onlyKnown<Options, List>(options, known, this.isStrict));
       } catch (error) {
         this.errors.push(error);
         throw error;
@@ -111,12 +116,15 @@ export class TransactionAttempt {
   ): void {
     try {
       this.checkRunning();
-      if (this.isStrict) refuseLostGuards('transaction', options);
       const id = idOf(key);
       this.mayWrite(keyWithId(id));
       this.writes.set(
         id,
-        combined(id, this.writes.get(id), writeOf(onlyKnown<Options, List>(options, known))),
+        combined(
+          id,
+          this.writes.get(id),
+          writeOf(onlyKnown<Options, List>(options, known, this.isStrict)),
+        ),
       );
     } catch (error) {
       this.errors.push(error);
@@ -127,6 +135,7 @@ export class TransactionAttempt {
   private put(key: Key, value: unknown, options: TransactionPutOptions & MaybeTyped): Write {
     const { schema } = options;
     const what = `the value of ${key}`;
+    if (this.isStrict) refuseInvalidDates(value);
     if (!schema) return putOf(encodeValue(value as Value, what), options);
     this.validations.push(
       encodeTyped(schema, key, value).catch((error) => this.errors.push(error)),
@@ -159,8 +168,8 @@ export class TransactionAttempt {
     return item;
   }
 
-  private async list(range: object, { limit, schema }: TransactionListOptions & MaybeTyped) {
-    let bounds = boundsOf(range);
+  private async list(range: Bounded, { limit, schema }: TransactionListOptions & MaybeTyped) {
+    let bounds = boundsOf(checkedFields(this.isStrict, 'transaction', range, 'prefix! start end'));
     if (limit !== undefined && !(Number.isInteger(limit) && limit > 0))
       throw invalid('`limit` must be a positive integer');
     const written = new Map<KeyId, WireItem | null>();
@@ -196,13 +205,13 @@ export class TransactionAttempt {
 export function onlyKnown<T extends object, List extends string>(
   options: T | undefined,
   known: NamesOf<T, List>,
+  isStrict: boolean | undefined,
 ): Partial<T> {
-  const accepted = known ? `only ${known.replaceAll(' ', ', ')}` : 'no options';
   if (options !== undefined && Object(options) !== options)
-    throw invalid(`the options must be an object, not ${options}; this call accepts ${accepted}`);
-  const given = Object.entries(options ?? {}).filter(([, value]) => value !== undefined);
-  for (const [name] of given)
-    if (!known.split(' ').includes(name))
-      throw invalid(`a transaction cannot use the option "${name}"; this call accepts ${accepted}`);
-  return Object.fromEntries(given) as Partial<T>;
+    throw invalid(`the options must be an object, not ${options}; ${accepted(known)}`);
+  const given = defined(checkedFields<T, List>(isStrict, 'transaction', options as T, known) ?? {});
+  for (const name of Object.keys(given))
+    if (!isListed(name, known))
+      throw invalid(`a transaction cannot use the option "${name}"; ${accepted(known)}`);
+  return given;
 }

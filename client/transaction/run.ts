@@ -3,6 +3,7 @@
  * docs/decisions/serializability.md explains why the result is strictly serializable.
  */
 import type { CallOptions, Calls } from '../calls.ts';
+import { checkedFields } from '../checked.ts';
 import { withoutConditions } from '../conditions.ts';
 import { busyAdvice } from '../conflict.ts';
 import { abortedBy, deadline, type Limits, within } from '../deadline.ts';
@@ -34,7 +35,15 @@ export async function transact<T>(target: Target, work: Work<T>, options: CallOp
   if (typeof work !== 'function')
     throw invalid('transaction() needs a function; pass comparisons and operations to txn()');
   const { calls } = target;
-  const limits = calls.begin(onlyKnown(withoutConditions(options, ['kv_fence']), 'timeout signal'));
+  const given: CallOptions & { readonly kv_fence?: unknown } = options;
+  const fields = checkedFields(
+    calls.settings.strict,
+    'transaction',
+    given,
+    'timeout signal kv_fence!',
+  );
+  const rest: CallOptions = withoutConditions(fields, ['kv_fence']);
+  const limits = calls.begin(onlyKnown(rest, 'timeout signal', false));
   for (let failures = 1; ; failures++) {
     if (limits.signal?.aborted) throw abortedBy(limits.signal, false);
     const startedMs = nowMs();

@@ -1,0 +1,109 @@
+/** Options that are getters of a class, or inherited defaults, work like those of a plain object. */
+// biome-ignore-all lint/suspicious/noThenProperty: `then` is a field of a transaction
+// biome-ignore-all lint/suspicious/noExplicitAny: each call takes its options in several forms
+import { describe, expect, test } from 'vitest';
+import { connectAdmin } from '../../client/entries/admin.ts';
+import { quorateProvider } from '../../client/entries/openfeature.ts';
+import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
+import { connect } from '../../client/index.ts';
+import { problem } from './fake.ts';
+import { inProcess } from './in-process.ts';
+
+type Form = (fields: object) => any;
+
+/** The getters read a private field, so they work only on the instance itself. */
+const asInstance: Form = (fields) => {
+  class Options {
+    readonly #fields: any = fields;
+    static {
+      for (const name of Object.keys(fields))
+        Object.defineProperty(Options.prototype, name, {
+          get() {
+            return (this as Options).#fields[name];
+          },
+        });
+    }
+  }
+  return new Options();
+};
+const asDefaults: Form = (fields) => Object.create(Object.create(fields));
+
+const signal = AbortSignal.abort();
+const increment = { type: 'increment', key: 'k', by: 2, max: 3 };
+const compare = { key: 'k', target: 'version', op: '>', value: 1 };
+const limits = { a: fixedWindow({ limit: 5, per: '1m' }) };
+
+const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
+  (db, form) => db.get('k', form({ revision: 3, via: 'leader' })),
+  (db, form) => db.get('k', form({ signal })),
+  (db, form) => db.put('k', 1, form({ ifRevision: 3, once: 'a', ttl: '1m' })),
+  (db, form) => db.put('k', 1, form({ if_match: 3, kv_fence: 'lock=1', once: 'a' })),
+  (db, form) => db.touch('k', form({ ifRevision: 3, once: 'a', ttl: '1m' })),
+  (db, form) => db.increment('k', form({ once: 'a', max: 3 })),
+  (db, form) => db.increment('k', form({ signal })),
+  (db, form) => db.delete('k', form({ ifRevision: 3, once: 'a' })),
+  (db, form) => db.delete(form({ start: 'a', end: 'b' }), form({ once: 'a' })),
+  (db, form) => db.delete({ prefix: 'k' }, form({ signal })),
+  (db, form) => db.list(form({ prefix: 'k' }), form({ limit: 2, order: 'desc' })),
+  (db, form) => db.txn(form({ compare: [form(compare)], then: [form(increment)] }), { once: 'a' }),
+  (db, form) => db.watch(form({ prefix: 'k' }), form({ from: 3, only: 'put' })).next(),
+  (db, form) => db.changes(form({ prefix: 'k', from: 2 }), form({ to: 3 })).next(),
+  (db, form) => db.revert(form({ prefix: 'k', at: 1 }), form({ dryRun: true })),
+  (db, form) => db.transaction(() => {}, form({ signal })),
+  (db, form) => db.transaction((tx: any) => tx.list(form({ prefix: 'k' }), form({ limit: 2 }))),
+  (db, form) => db.locks(form({ signal })),
+  (db, form) => db.leases.list(form({ signal })),
+  (db, form) =>
+    quorateProvider(db, form({ prefix: 'inherited/', timeout: 'soon' })).resolveBooleanEvaluation(
+      'a',
+    ),
+  (db, form) =>
+    rateLimiter(db, { limits })
+      .guard('a')
+      .put('k', 1, form({ ttl: '1m' })),
+  (_, form, service) => connect(service, form({ once: true, token: 'a', cf: 'here' })).get('k'),
+  (_, form, service) => connectAdmin(service, form({ token: 'a' })).tenants.get('a'),
+  (_, form, service) => connectAdmin(service).tenants.create('a', form({ jurisdiction: 'eu' })),
+  (_, form, service) => connectAdmin(service).tenants.update('a', form({ size: 3 })),
+  (_, form, service) =>
+    connectAdmin(service).tokens.create('a', form({ scope: 'read', prefixes: ['a/'] })),
+];
+
+describe.each([false, true])('with strict: %s', (strict) => {
+  test.each(calls)('inherited options cause the same requests (%#)', async (call) => {
+    const outcomes = [];
+    for (const form of [(fields: object) => fields, asInstance, asDefaults]) {
+      const sent: unknown[] = [];
+      const fetch = async (url: string, { headers, body, cf }: any) => {
+        const path = url.replace(/[?&]timeout=\d+ms/, '');
+        sent.push([path.split(/[?&]/).sort(), headers, body && JSON.parse(body), cf]);
+        return problem(400, 'reached')(undefined as never);
+      };
+      const db = connect({ fetch }, { strict });
+      outcomes.push({ sent, code: await call(db, form, { fetch }).catch(({ code }) => code) });
+    }
+    const [plain] = outcomes;
+    expect(plain?.code).toMatch(/^(reached|aborted|GENERAL)$/);
+    expect(outcomes).toEqual([plain, plain, plain]);
+  });
+});
+
+test('inherited options apply to the later steps of a call', async () => {
+  const { db } = inProcess();
+  await db.remember('result', () => 1, asInstance({ ttl: '1h' }));
+  await db.transaction((tx) => tx.put('buffered', 1, asInstance({ ttl: '1h' })));
+  for (const item of await db.getMany(['result', 'buffered']))
+    expect(item?.expiresAt).toBeInstanceOf(Date);
+  const overdraw = db.transaction((tx) => tx.increment('n', asInstance({ by: -1, min: 0 })));
+  await expect(overdraw).rejects.toMatchObject({ code: 'counter-limit' });
+  for await (const _ of db.elect('leader', 'me', asInstance({ ttl: '1h' }))) {
+    expect((await db.locks())[0]?.expiresIn).toBeGreaterThan(60);
+    break;
+  }
+});
+
+test("a released client does not send an object's other getters to the service", async () => {
+  const { db } = inProcess();
+  const step = asInstance({ type: 'put', key: 'k', value: 1, description: 'mine' });
+  expect(await db.txn({ then: [step] })).toMatchObject({ succeeded: true });
+});

@@ -1,0 +1,263 @@
+/** What a strict client refuses, and that other clients still run the same calls. */
+// biome-ignore-all lint/suspicious/noThenProperty: `then` is a field of a transaction
+// biome-ignore-all lint/suspicious/noExplicitAny: these are the calls of JavaScript programs
+import * as v from 'valibot';
+import { afterEach, describe, expect, test, vi } from 'vitest';
+import { connectAdmin } from '../../client/entries/admin.ts';
+import { connect } from '../../client/index.ts';
+import { copyOfClient } from './copy.ts';
+import { fakeService, json, problem } from './fake.ts';
+import { inProcess } from './in-process.ts';
+
+type Call = (client: any) => Promise<unknown>;
+const none = undefined;
+const badDate = new Date(Number.NaN);
+const put = { type: 'put', key: 'k', value: 1 };
+const inTxn = (step: object) => (db: any) => db.txn({ then: [step] });
+const inTransaction = (work: (tx: any) => unknown) => (db: any) => db.transaction(work);
+const refusal = (text: string) => ({
+  code: 'invalid-value',
+  outcome: 'not-applied',
+  message: expect.stringContaining(text),
+});
+
+/** A client logs each warning only once, and other files in this process expect the same ones. */
+const lenient = await copyOfClient();
+const reached = async () => problem(400, 'reached')(undefined as never);
+
+afterEach(() => vi.restoreAllMocks());
+const warnings = () => vi.spyOn(console, 'warn').mockImplementation(() => {});
+
+/** Each call with a part of its message. */
+const mistakes: [string, Call][] = [
+  ['?? 0', (db) => db.put('k', 1, { ifRevision: none })],
+  ['?? 0', (db) => db.delete('k', { ifRevision: none })],
+  ['?? 0', (db) => db.delete({ prefix: 'k' }, { ifRevision: none })],
+  ['?? 0', (db) => db.touch('k', { ttl: '1m', ifRevision: none })],
+  ['empty "once"', (db) => db.increment('k', { once: none })],
+  ['empty "once"', (db) => db.put('k', 1, { once: '' })],
+  ['empty "once"', (db) => db.txn({ then: [put] }, { once: null })],
+  ['option "once"', (db) => db.put('k', 1, { once: 0 })],
+  ['empty "if_match"', (db) => db.put('k', 1, { if_match: none })],
+  ['empty "idempotency_key"', (db) => db.increment('k', { idempotency_key: '' })],
+  ['"idempotency_key" cannot', (db) => db.put('k', 1, { idempotency_key: 'a', once: 'b' })],
+  ['empty "kv_fence"', (db) => db.transaction((tx: any) => tx.put('k', 1), { kv_fence: none })],
+  ...['by', 'min', 'max'].flatMap((name): [string, Call][] => [
+    [`empty "${name}"`, (db) => db.increment('k', { [name]: none })],
+    [`empty "${name}"`, inTxn({ type: 'increment', key: 'k', [name]: none })],
+    [`empty "${name}"`, inTransaction((tx) => tx.increment('k', { [name]: none }))],
+  ]),
+  ["start: '\\0'", (db) => db.delete({ prefix: '' })],
+  ["start: '\\0'", (db) => db.delete({ prefix: new Uint8Array() })],
+  ["start: '\\0'", (db) => db.delete({ start: '' })],
+  ["start: '\\0'", (db) => db.delete({ start: 'a', end: '' })],
+  ["start: '\\0'", inTxn({ type: 'delete', prefix: '' })],
+  ["start: '\\0'", (db) => db.txn({ else: [{ type: 'delete', start: '' }] })],
+  ['empty "prefix"', (db) => db.delete({ prefix: none, end: 'z' })],
+  ['empty "prefix"', inTxn({ type: 'delete', prefix: none, end: 'z' })],
+  ['empty "prefix"', (db) => db.revert({ prefix: none, end: 'z', at: 1 })],
+  ['empty "compare"', (db) => db.txn({ compare: none, then: [put] })],
+  ['empty "all_or_nothing"', (db) => db.txn({ then: [put], all_or_nothing: none })],
+  ['option "lease"', inTxn({ ...put, lease: null })],
+  ['empty "dryRun"', (db) => db.revert({ prefix: 'k', at: 1, dryRun: none })],
+  ['empty "dryRun"', (db) => db.revert({ prefix: 'k', at: 1 }, { dryRun: null })],
+  ['empty "unchangedSince"', (db) => db.revert({ prefix: 'k', at: 1, unchangedSince: none })],
+  ['empty "unchangedSince"', (db) => db.revert({ key: 'k', at: 1, unchangedSince: Number.NaN })],
+  ['no option "dryRun"', (db) => db.delete({ prefix: 'k' }, { dryRun: true })],
+  ['no option "dryRun"', (db) => db.delete({ prefix: 'k', dryRun: true })],
+  ['no option "dryRun"', (db) => db.delete('k', Object.create({ dryRun: true }))],
+  ['no option "ifRevision"', (db) => db.increment('k', { ifRevision: 1 })],
+  ['no option "ifRevision"', (db) => db.update('k', () => 1, { ifRevision: none })],
+  ['no option "ifRevision"', (db) => db.txn({ then: [put] }, { ifRevision: 1 })],
+  ['no option "ifRevision"', inTxn({ ...put, ifRevision: none })],
+  ['no option "ifRevision"', inTransaction((tx) => tx.put('k', 1, { ifRevision: none }))],
+  ['it accepts ttl, lease, schema, ifRevision, once', (db) => db.put('k', 1, { tll: '1m' })],
+  ['in place of an object', (db) => db.put('k', 1, '1m')],
+  ['option "ttl"', (db) => db.increment('k', { ttl: 60_000 })],
+  ['not a duration', (db) => db.remember('k', () => 1, { wait: 5 })],
+  ['must be a string', (db) => db.withLock(none, () => {})],
+  ['must be a string', (db) => db.acquireLock(null)],
+  ['must be a string', (db) => db.elect(none, '').leader()],
+  ['Date is invalid', (db) => db.put('k', badDate)],
+  ['Date is invalid', (db) => db.put('k', { days: [badDate] })],
+  ['Date is invalid', (db) => db.put('k', { at: badDate }, { schema: v.any() })],
+  ['Date is invalid', inTxn({ ...put, value: { at: badDate } })],
+  ['Date is invalid', inTransaction((tx) => tx.put('k', [badDate]))],
+  ['Date is invalid', (db) => db.get('k', { at: badDate })],
+];
+
+test.each(mistakes)('only a strict client refuses with %s: %s', async (text, call) => {
+  warnings();
+  const strict = fakeService([json({})], { strict: true });
+  await expect(call(strict.db)).rejects.toMatchObject(refusal(text));
+  expect(strict.sent).toEqual([]);
+  await expect(call(lenient.connect({ fetch: reached }))).rejects.toMatchObject({
+    code: 'reached',
+  });
+});
+
+const adminMistakes: [string, Call][] = [
+  ['empty "id"', ({ tenants }) => tenants.delete('a', { purge: true, id: none })],
+  ['only with purge: true', ({ tenants }) => tenants.delete('a', { id: '_1' })],
+  ['empty "ifRevision"', ({ tenants }) => tenants.update('a', {}, { ifRevision: none })],
+  ['empty "jurisdiction"', ({ tenants }) => tenants.create('a', { jurisdiction: none })],
+  ['empty "jurisdiction"', ({ tenants }) => tenants.create('a', { jurisdiction: null })],
+  ['option "size"', ({ tenants }) => tenants.create('a', { size: null })],
+  ['empty "label"', ({ tenants }) => tenants.list({ label: none }).next()],
+  ['no option "dryRun"', ({ tenants }) => tenants.erase({ id: '_1' }, { dryRun: true })],
+  ['no option "dryRun"', ({ tenants }) => tenants.erase({ id: '_1', dryRun: true })],
+  ...[none, null, [], ['a/', '']].map((prefixes): [string, Call] => [
+    'empty "prefixes"',
+    ({ tokens }) => tokens.create('a', { scope: 'read', prefixes }),
+  ]),
+];
+
+test.each(adminMistakes)('only a strict admin client refuses with %s: %s', async (text, call) => {
+  warnings();
+  const fetch = vi.fn(reached);
+  await expect(call(connectAdmin({ fetch }, { strict: true }))).rejects.toMatchObject(
+    refusal(text),
+  );
+  expect(fetch).not.toHaveBeenCalled();
+  await expect(call(lenient.connectAdmin({ fetch }))).rejects.toMatchObject({ code: 'reached' });
+});
+
+test('a strict admin client can reset limits and remove labels', async () => {
+  const tenant = { name: 'a', id: '_1', revision: 1, state: 'active' };
+  const fetch = vi.fn(async (_: string, _init?: any) => Response.json(tenant));
+  const change = {
+    quota_bytes: null,
+    history: null,
+    labels: { plan: null },
+    regions: ['weur'],
+  } as const;
+  await connectAdmin({ fetch }, { strict: true }).tenants.update('a', change);
+  expect(JSON.parse(fetch.mock.calls[0]?.[1].body)).toEqual(change);
+});
+
+test.each([{ tenant: none }, { tenant: '' }, { once: none }, { once: 'key' }, { tokn: 'a' }])(
+  'a strict client cannot be created with %o',
+  (options: any) => {
+    const [name] = Object.keys(options);
+    expect(() => connect('http://kv', { strict: true, ...options })).toThrow(`"${name}"`);
+  },
+);
+
+test('an admin client has no default for once', () => {
+  const options: any = { once: true, strict: true };
+  expect(() => connectAdmin('http://kv', options)).toThrow('no option "once"');
+});
+
+test('every method reports a refusal through its promise or iterator', async () => {
+  const db: any = inProcess({ strict: true }).db;
+  const wrong = { colour: 'red' };
+  const range = { prefix: 'k' };
+  const lease = await db.leases.grant('1m');
+  const held = db.heldLock(await db.acquireLock('lock'));
+  const results = [
+    db.get('k', wrong),
+    db.getMany([], wrong),
+    db.list(range, wrong),
+    db.list(range, wrong)[Symbol.asyncIterator]().next(),
+    db.watch(range, wrong).next(),
+    db.changes(range, wrong).next(),
+    db.revert({ ...range, at: 1 }, wrong),
+    db.transaction(() => {}, wrong),
+    db.config('k', wrong),
+    db.config('k', { ...wrong, maxAge: '1s' }),
+    db.remember('k', () => 1, wrong),
+    db.locks(wrong),
+    db.me(wrong),
+    db.withLock('other', () => {}, wrong),
+    db.elect('other', '', wrong).leader(),
+    db.elect('other', '', wrong)[Symbol.asyncIterator]().next(),
+    db.leases.list(wrong),
+    db.leases.grant('1m', wrong),
+    lease.end(wrong),
+    held.put('k', 1, wrong),
+    held.renew(wrong),
+    held.release(wrong),
+  ];
+  expect(await Promise.allSettled(results)).toMatchObject(
+    results.map(() => ({ reason: refusal('no option "colour"') })),
+  );
+  await lease.end();
+});
+
+test('a strict client stores no invalid Date from update or remember', async () => {
+  const { db } = inProcess({ strict: true });
+  await expect(db.update('k', () => [badDate])).rejects.toMatchObject(refusal('Date is invalid'));
+  await expect(db.remember('k', () => badDate)).rejects.toThrow('Date is invalid');
+  expect(await db.get('k')).toBeNull();
+});
+
+describe.each([false, true])('with strict: %s', (strict) => {
+  test.each<Call>([
+    (db) => db.put(none, 1),
+    (db) => db.put('k', none),
+    (db) => db.list({ prefix: none }),
+    (db) => db.delete({ prefix: none }),
+    (db) => db.delete({}),
+    inTxn({ type: 'delete' }),
+    ...[Number.NaN, 0, null].map((ttl) => (db: any) => db.put('k', 1, { ttl })),
+    ...[new Map([[1, 2]]), 1n, Number.NaN, Promise.resolve()].map(
+      (part) => (db: any) => db.put('k', { part }),
+    ),
+    inTransaction((tx) => void tx.get('k')),
+  ])('a call that cannot work throws, and changes nothing (%#)', async (call) => {
+    const { db } = inProcess({ strict });
+    const { revision } = await db.put('other', 1);
+    await expect(call(db)).rejects.toMatchObject({ outcome: 'not-applied' });
+    expect(await db.list({ prefix: '' })).toMatchObject({ revision });
+  });
+
+  test('options that programs forward may be undefined', async () => {
+    const warn = warnings();
+    const { db } = inProcess({ strict, token: none, after: null, timeout: none });
+    await db.put('users/undefined', { at: new Date(0) }, { ttl: none, lease: none, signal: none });
+    await db.txn({ compare: [], then: [{ type: 'put', key: 'k', value: null, ttl: none }] });
+    await db.update('k', () => 1, { ttl: null });
+    await db.put('k', 2, { if_match: '*', idempotency_key: 'a' } as object);
+    const first = await db.list({ start: '', end: none }, { limit: none, cursor: none });
+    expect(first.items.map(({ key }) => key)).toEqual(['k', 'users/undefined']);
+    expect(await db.list({ prefix: '' }, { cursor: first.cursor as never })).toEqual(first);
+    expect(await db.delete({ start: '\0' })).toMatchObject({ deleted: 2 });
+    expect(warn).not.toHaveBeenCalled();
+  });
+
+  test("the client's own calls work", async () => {
+    const warn = warnings();
+    const { db } = inProcess({ strict, once: true });
+    const { revision } = await db.put('n', 1, { ttl: '1h' });
+    const add = (n = 0) => n + 1;
+    await db.update('n', add);
+    await db.withLock('lock', async (lock) => {
+      await lock.update('n', add);
+      await lock.transaction((tx) => {
+        tx.increment('n');
+        tx.increment('n', { max: 10 });
+      });
+    });
+    const all = await db.transaction(async (tx) => (await tx.list({ prefix: '' })).items);
+    expect(all.map((item) => item.json())).toEqual([5]);
+    expect(await db.remember('once', () => 1)).toBe(1);
+    for await (const term of db.elect('leader', 'me')) {
+      await term.touch('n', { ttl: '1h' });
+      break;
+    }
+    expect((await db.config('', { maxAge: '1s' })).get('n')).toBe(5);
+    await db.revert({ prefix: '', at: revision });
+    expect(await db.get('once')).toBeNull();
+    expect(warn).not.toHaveBeenCalled();
+  });
+});
+
+test('another client warns once of an undefined ifRevision, and writes', async () => {
+  const warn = warnings();
+  const db = (await copyOfClient()).connect(inProcess());
+  await db.put('seat', 'ann', { once: none });
+  expect(warn).not.toHaveBeenCalled();
+  for (const name of ['bob', 'eve']) await db.put('seat', name, { ifRevision: none });
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('item?.revision ?? 0')]]);
+  expect((await db.get('seat'))?.text()).toBe('eve');
+});
