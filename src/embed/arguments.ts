@@ -94,7 +94,7 @@ export function valueBody(value: string | Uint8Array): string | Uint8Array {
   if (hasNoText(value) && !isPlain)
     throw new TypeError(`a value must be a string or a Uint8Array, not a ${tagOf(value)}`);
   warnOnce(
-    "the store's put() takes a string or bytes; pass JSON.stringify(value), or use connect(openStore(env)).put()",
+    "the store's put() takes a string or bytes; pass JSON.stringify(value), or use openTenant(env, tenant).put()",
   );
   return hasNoText(value) ? JSON.stringify(value) : value;
 }

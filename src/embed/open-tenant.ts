@@ -1,5 +1,6 @@
-/** The build maps both imports to the package's modules (scripts/build-worker.ts), so add no others. */
-import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
+/** The build maps the imports of values to the package's modules (scripts/build-worker.ts), so add no others. */
+import type { Client, ConnectOptions } from '../../client/index.ts';
+import { connect, inheritedNames, withInherited } from '../../client/internal.ts';
 import { openStore, type StoreOptions, type TenantById } from './open-store.ts';
 
 export interface TenantOptions
@@ -7,9 +8,19 @@ export interface TenantOptions
     Pick<StoreOptions, 'batch'> {
   /** Creates the tenant on first use. Never set it if the name comes from a request. Default: false. */
   readonly create?: boolean | undefined;
-  /** The default for each write's `once`. With false, writes cost less, but a restart can leave their outcome unknown. Default: true. */
+  /**
+   * The default for each write's `once`. With false, writes cost less, but a restart can leave their
+   * outcome unknown. Default: true.
+   */
   readonly once?: boolean | undefined;
 }
+
+/** The options of `connect` that would have no effect. */
+const refused = {
+  token: "it acts as the operator. To check a caller's token, use serviceAt()",
+  tenant: 'pass the tenant as the second argument',
+  strict: 'its client is always strict. For another client, use connect(openStore(env, tenant))',
+};
 
 /**
  * Returns a strict client for a tenant, by its name or as `{ id }`. Its calls fail with `tenant-not-found` unless
@@ -18,10 +29,16 @@ export interface TenantOptions
 export function openTenant(
   env: object,
   tenant: string | TenantById,
-  { create, batch, once = true, ...options }: TenantOptions = {},
+  options: TenantOptions = {},
 ): Client {
-  if ('token' in options) throw new TypeError('openTenant() checks no token; use serviceAt()');
-  // `openStore` would take a missing name for `default`.
-  const store = openStore(env, tenant ?? '', { create: create === true, batch });
-  return connect(store, { ...options, once, strict: true });
+  if ({}.toString.call(options) !== '[object Object]')
+    throw new TypeError('openTenant() needs its options as an object, such as { create: true }');
+  for (const [name, advice] of Object.entries(refused))
+    if (name in options) throw new TypeError(`openTenant() has no option "${name}"; ${advice}`);
+  // The two callbacks may be methods of a class.
+  const fields = withInherited(options, `onEvent waitUntil ${inheritedNames(options)}`);
+  const { create, batch, once = true, ...rest } = fields;
+  // `openStore` would take a missing name for `default`, and the string 'false' for true.
+  const store = openStore(env, tenant ?? '', { create: create === true, batch: batch === true });
+  return connect(store, { ...rest, once, strict: true });
 }

@@ -18,7 +18,7 @@ beforeAll(async () => {
   copyFileSync('package.json', join(directory, 'package.json'));
   await buildWorkerModules(join(directory, 'dist', 'worker'));
   mkdirSync(join(directory, 'dist', 'client'));
-  const client = `export * from ${JSON.stringify(resolve('client/index.ts'))};`;
+  const client = `export * from ${JSON.stringify(resolve('client/internal.ts'))};`;
   writeFileSync(join(directory, 'dist', 'client', 'index.js'), client);
 });
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -58,7 +58,7 @@ function start(script: string, compatibilityDate = '2026-10-15'): Miniflare {
 async function checkReadmeWorker(source: string, cacheControl: string | null): Promise<void> {
   const script = await bundle(source);
   // This is also the budget for startup, which Cloudflare limits to one second.
-  expect(Buffer.byteLength(script)).toBeLessThan(2_835_000);
+  expect(Buffer.byteLength(script)).toBeLessThan(2_850_000);
   const worker = start(script);
   onTestFinished(() => worker.dispose());
   const url = await worker.ready;
@@ -89,7 +89,7 @@ it('the transaction of the manual charges each customer once, and never overdraw
     /```ts\n(.*?)```/s.exec(readFileSync('docs/develop/transactions.md', 'utf8')) ?? [];
   const worker = start(
     await bundle(`import { connect } from 'quorate/client';
-      import { openStore } from 'quorate/worker';
+      import { openStore, openTenant } from 'quorate/worker';
       export { RaftNode } from 'quorate/worker';
       async function pay(env, customerId, id, amount) { ${example} }
       export default {
