@@ -6,9 +6,8 @@ import { exports } from 'cloudflare:workers';
 import { onTestFinished } from 'vitest';
 import type { ApiRequest, Calls } from '../../client/calls.ts';
 import { callsTo, QuorateError } from '../../client/internal.ts';
-import type { DrillAction } from '../common/protocol/drill.ts';
-import { memberName, memberPaths } from '../common/protocol/member.ts';
-import type { V1 } from '../common/responses/v1.ts';
+import { cutOffMsMax, type DrillAction } from '../common/protocol/drill.ts';
+import { type MemberStatus, memberName, memberPaths } from '../common/protocol/member.ts';
 import { openStore, RaftNode, type TenantById } from '../worker.ts';
 
 // A member decides this when it starts, so it cannot wait for `takeLeaderAway`.
@@ -17,12 +16,18 @@ Object.assign(RaftNode.prototype, { acceptsFaults: () => true });
 /** Takes over a call and returns its result, or returns undefined to leave it to the next fault. */
 type Fault = (request: ApiRequest, send: () => Promise<unknown>) => Promise<unknown> | undefined;
 const faults = new Set<Fault>();
+/** The calls that have really timed out, or found the service unavailable. */
+let failedCalls = 0;
 
 // A fault replaces a call with all its retries. The client and the router would hide the failure of one attempt.
 const everyClient: Calls = Object.getPrototypeOf(callsTo('http://quorate', {}));
 const { json } = everyClient;
 everyClient.json = function <T>(this: Calls, request: Parameters<Calls['json']>[0]) {
-  const send = () => json.call(this, request);
+  const send = () =>
+    json.call(this, request).catch((error) => {
+      if (error.status === 0 || error.status >= 500) failedCalls += 1;
+      throw error;
+    });
   let result: Promise<unknown> | undefined;
   for (const fault of faults) result ??= fault(request, send);
   return (result ?? send()) as Promise<T>;
@@ -37,51 +42,75 @@ function inject(name: string, fault: Fault, hasHappened: () => boolean): () => v
   return () => void faults.delete(fault);
 }
 
-/** The next write of any client takes effect, and then throws with the outcome `unknown`. `skip` writes come first. */
+/** The next write of any client is sent, and then throws with the outcome `unknown`. `skip` writes pass first. */
 export function loseNextResponse({ skip = 0 } = {}): void {
   let writes = 0;
+  let isLost = false;
   const lose: Fault = (request, send) => {
     if (request.kind === 'read' || writes++ !== skip) return undefined;
+    isLost = true;
     return send().finally(() => {
       request.onUnknown?.();
       const message = 'commit-timeout: loseNextResponse() has dropped the response';
       throw new QuorateError({ code: 'commit-timeout', status: 504, outcome: 'unknown', message });
     });
   };
-  inject('loseNextResponse', lose, () => writes > skip);
+  inject('loseNextResponse', lose, () => isLost);
 }
 
 /** The next calls of any client throw with the outcome `not-applied`. Returns a function that ends the outage. */
 export function refuseNextCalls(count = 1): () => void {
-  let calls = 0;
+  let refused = 0;
   const refuse: Fault = () => {
-    if (calls++ >= count) return undefined;
+    if (refused >= count) return undefined;
+    refused += 1;
     const message = 'no-leader: refuseNextCalls() has refused the call';
     const error = new QuorateError({ code: 'no-leader', status: 503, retryable: true, message });
     return Promise.reject(error);
   };
-  return inject('refuseNextCalls', refuse, () => calls > 0);
+  return inject('refuseNextCalls', refuse, () => refused > 0);
 }
 
-/** Cuts off the tenant's leader until the test ends, or for a minute. The next call causes an election. */
+/**
+ * Cuts off the tenant's leader until the test ends, or for a minute. The next call causes an election.
+ * The tenant needs at least three members.
+ */
 export async function takeLeaderAway(env: object, tenant: string | TenantById): Promise<void> {
-  const store = openStore(env, tenant, { create: false });
-  // A group elects a leader only when a request needs one.
-  await store.get('any');
-  const status = await store.fetch('http://quorate/v1/status');
-  const { leader, members } = await status.json<V1['status']>();
-  const { place: member, tenant: id, voters = [] } = members.find((m) => m.place === leader) ?? {};
-  if (!member || !id || voters.length < 3)
-    throw new Error('an election needs three members; give the tenant the size 3');
+  let restore: (() => Promise<void>) | undefined;
+  // This throws outside a test, so it comes before the fault.
+  onTestFinished(() => restore?.());
+  const { place, tenant: id, term, voters } = await leaderOf(env, tenant);
   const objects: DurableObjectNamespace =
     Reflect.get(env, 'RAFT_NODE') ?? Reflect.get(exports, 'RaftNode');
+  const memberAt = (slot: number) => objects.get(objects.idFromName(memberName(id, slot)));
+  const termAt = async (slot: number) =>
+    (await (await memberAt(slot).fetch(memberPaths.status)).json<MemberStatus>()).term;
   const cutOff = async (for_ms: number) => {
-    const body = JSON.stringify({ action: 'cut-off', member, for_ms } satisfies DrillAction);
-    const stub = objects.get(objects.idFromName(memberName(id, member)));
-    const response = await stub.fetch(memberPaths.drill, { method: 'POST', body });
+    const body = JSON.stringify({ action: 'cut-off', member: place, for_ms } satisfies DrillAction);
+    const response = await memberAt(place).fetch(memberPaths.drill, { method: 'POST', body });
     await response.arrayBuffer();
     if (!response.ok) throw new Error('import quorate/testing/faults before any tenant starts');
   };
-  await cutOff(60_000);
-  onTestFinished(() => cutOff(0));
+  await cutOff(cutOffMsMax);
+  const failedBefore = failedCalls;
+  restore = async () => {
+    const others = voters.filter((slot) => slot !== place);
+    const terms = await Promise.all(others.map(termAt)).finally(() => cutOff(0));
+    // A call with a short timeout can fail before the election.
+    if (Math.max(...terms) <= term && failedCalls === failedBefore)
+      throw new Error('takeLeaderAway() had no effect: no call needed the leader of that tenant');
+  };
+}
+
+async function leaderOf(env: object, tenant: string | TenantById): Promise<MemberStatus> {
+  const store = openStore(env, tenant, { create: false });
+  // A group elects a leader only when a request needs one.
+  await store.get('any');
+  const response = await store.fetch('http://quorate/v1/status');
+  const status = await response.json<{ leader: number | null; members: MemberStatus[] }>();
+  const leader = status.members.find(({ place }) => place === status.leader);
+  if (!leader?.voters) throw new Error('takeLeaderAway() found no leader; call it again');
+  if (leader.voters.length < 3)
+    throw new Error('takeLeaderAway() needs three members; give the tenant the size 3');
+  return leader;
 }

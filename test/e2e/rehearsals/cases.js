@@ -1,0 +1,68 @@
+/** An application's tests, which ../rehearsals.test.ts runs. Those with "fails" in their title must fail. */
+import { env } from 'cloudflare:workers';
+import { expect, it } from 'vitest';
+import { connectAdmin } from '../../../client/entries/admin.ts';
+import { loseNextResponse, refuseNextCalls, takeLeaderAway } from '../../../src/testing/faults.ts';
+import { openStore, openTenant } from '../../../src/worker.ts';
+
+const db = openTenant(env, 'default');
+const unknown = { code: 'commit-timeout', outcome: 'unknown', retryable: false };
+const refused = { code: 'no-leader', outcome: 'not-applied', retryable: true };
+const status = async () => (await openStore(env).fetch('http://quorate/v1/status')).json();
+
+it('a lost write takes effect, after those that are skipped', async () => {
+  loseNextResponse({ skip: 1 });
+  loseNextResponse({ skip: 1 });
+  await db.increment('lost');
+  await db.get('lost');
+  await expect(db.increment('lost')).rejects.toMatchObject(unknown);
+  await expect(db.transaction((tx) => tx.increment('lost'))).rejects.toMatchObject(unknown);
+  expect(await db.increment('lost')).toMatchObject({ value: 4 });
+});
+
+it('a refused call has no effect, and the outage can be ended', async () => {
+  refuseNextCalls();
+  await expect(db.increment('refused')).rejects.toMatchObject(refused);
+  const end = refuseNextCalls(Infinity);
+  for (let call = 0; call < 20; call++) await expect(db.get('a')).rejects.toMatchObject(refused);
+  expect(await openStore(env).get('refused')).toBeNull();
+  end();
+  expect(await db.get('refused')).toBeNull();
+});
+
+it('an outage that is not ended lasts until the end of its test', async () => {
+  refuseNextCalls(Infinity);
+  await expect(db.get('a')).rejects.toMatchObject(refused);
+});
+
+it.each([1, 2])('election %i has another winner', async () => {
+  await db.get('a');
+  const before = await status();
+  await takeLeaderAway(env, 'default');
+  await db.increment('elections');
+  expect([1, 2, 3].filter((member) => member !== before.leader)).toContain((await status()).leader);
+});
+
+it('a call that gives up before the election counts as an effect', async () => {
+  await takeLeaderAway(env, 'default');
+  await expect(db.put('a', 1, { timeout: '20ms' })).rejects.toThrow();
+});
+
+it('fails: no write', async () => {
+  loseNextResponse();
+  await db.get('a');
+});
+
+it('fails: no call', () => void refuseNextCalls());
+
+it('fails: no refusal', async () => {
+  refuseNextCalls(0);
+  await db.get('a');
+});
+
+it('fails: no election', () => takeLeaderAway(env, 'default'));
+
+it('fails: one member', async () => {
+  await connectAdmin(openStore(env)).tenants.create('small', { size: 1 });
+  await takeLeaderAway(env, 'small');
+});
