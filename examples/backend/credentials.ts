@@ -3,8 +3,8 @@
  * it. Only their hashes are stored, and a key's hash also serves as its ID.
  */
 import { sha256 } from 'hono/utils/crypto';
-import { type Client, connect, QuorateError } from 'quorate/client';
-import { openStore, type QuorateEnv } from 'quorate/worker';
+import { type Client, QuorateError } from 'quorate/client';
+import { openTenant, type QuorateEnv } from 'quorate/worker';
 import * as v from 'valibot';
 
 interface Customer {
@@ -20,15 +20,15 @@ export interface Caller extends Customer {
 const ApiKey = v.object({ name: v.string() });
 const sessionTtl = '30m';
 
-/** The name may come from a request, so opening the tenant must not create it. */
+/** The name may come from a request. `openTenant` creates no tenant for an unknown one. */
 export function openCustomer(env: QuorateEnv, tenant: string): Customer {
-  return { tenant, db: connect(openStore(env, tenant, { create: false }), { timeout: '10s' }) };
+  return { tenant, db: openTenant(env, tenant, { timeout: '10s' }) };
 }
 
 export async function createKey({ tenant, db }: Customer, name: string) {
   const key = `${tenant}.${crypto.randomUUID()}`;
   const id = await sha256(key);
-  await db.put(`keys/${id}`, { name }, { schema: ApiKey, once: true });
+  await db.put(`keys/${id}`, { name }, { schema: ApiKey });
   return { id, key };
 }
 

@@ -1,14 +1,13 @@
 import { createExecutionContext, createScheduledController } from 'cloudflare:test';
 import { env } from 'cloudflare:workers';
-import { connect } from 'quorate/client';
 import { connectAdmin } from 'quorate/client/admin';
-import { openStore } from 'quorate/worker';
+import { openStore, openTenant } from 'quorate/worker';
 import { afterAll, expect, it, vi } from 'vitest';
 import worker from './worker.ts';
 
 type Credential = Record<string, string>;
 
-const { tenants } = connectAdmin(openStore(env));
+const { tenants } = connectAdmin(openStore(env), { strict: true });
 const invited = { authorization: 'Bearer welcome' };
 
 async function send(method: string, path: string, headers: Credential, json?: object) {
@@ -50,7 +49,7 @@ it('creates no tenant for a visitor who is not invited or invents a key', async 
 
 it('keeps the keys and flags of customers apart', async () => {
   const [ann, bob] = [await signUp('Ann'), await signUp('Bob')];
-  await connect(openStore(env, ann.customer)).put('flags/shout', true);
+  await openTenant(env, ann.customer).put('flags/shout', true);
   expect((await send('DELETE', `/api/keys/${ann.id}`, bob.auth)).status).toBe(404);
   expect(await (await hello(ann.auth)).json()).toEqual({ greeting: 'HELLO, ANN' });
   expect(await (await hello(bob.auth)).json()).toEqual({ greeting: 'Hello, Bob' });
@@ -79,7 +78,7 @@ it('writes the daily report once, also if triggers overlap', async () => {
   await signUp('Ann');
   const controller = createScheduledController({ scheduledTime: new Date('2027-01-01') });
   await Promise.all([1, 2, 3].map(() => worker.scheduled(controller, env)));
-  const report = await connect(openStore(env)).get('reports/2027-01-01');
+  const report = await openTenant(env, 'default').get('reports/2027-01-01');
   expect(report?.version).toBe(1);
   expect(report?.json<{ customers: number }>().customers).toBeGreaterThan(0);
 });

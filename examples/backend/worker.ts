@@ -3,9 +3,9 @@ import { Hono } from 'hono';
 import { bearerAuth } from 'hono/bearer-auth';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { HTTPException } from 'hono/http-exception';
-import { connect, QuorateError } from 'quorate/client';
+import { QuorateError } from 'quorate/client';
 import { connectAdmin } from 'quorate/client/admin';
-import { openStore, type QuorateEnv, serviceAt } from 'quorate/worker';
+import { openStore, openTenant, type QuorateEnv, serviceAt } from 'quorate/worker';
 import * as v from 'valibot';
 import {
   authenticate,
@@ -36,6 +36,8 @@ async function nameIn(request: Request): Promise<string> {
   return body.output.name;
 }
 
+const adminOf = (env: QuorateEnv) => connectAdmin(openStore(env), { strict: true });
+
 const app = new Hono<Env>();
 
 /** Quorate's console and HTTP API, for the operator. They require API_TOKEN. */
@@ -53,7 +55,7 @@ app.use('/signup', (c, next) => bearerAuth<Env>({ token: c.env.INVITE_CODE ?? []
 app.post('/signup', async (c) => {
   const name = await nameIn(c.req.raw);
   const id = `customer-${crypto.randomUUID()}`;
-  await connectAdmin(openStore(c.env)).tenants.create(id, {
+  await adminOf(c.env).tenants.create(id, {
     labels: { customer: name },
     quota_bytes: 64 * 1024 * 1024,
   });
@@ -69,7 +71,12 @@ app.use('/api/*', async (c, next) => {
 
   // Whoever has a leaked key must not be able to block its revocation by using up the limit.
   if (c.req.method === 'DELETE') return next();
-  const used = await caller.db.increment('rate', { ttl: '1m', max: requestsPerMinute });
+  // Nor may a flood use up the tenant's idempotency keys, which the revocation needs.
+  const used = await caller.db.increment('rate', {
+    ttl: '1m',
+    max: requestsPerMinute,
+    once: false,
+  });
   if (used.exceeded) {
     c.header('retry-after', String(Math.ceil((used.resetsInMs ?? 60_000) / 1_000)));
     return c.json({ error: 'rate limit exceeded' }, 429);
@@ -94,7 +101,7 @@ app.post('/api/keys', async (c) =>
 );
 
 app.delete('/api/keys/:id', async (c) => {
-  const { deleted } = await c.var.caller.db.delete(`keys/${c.req.param('id')}`, { once: true });
+  const { deleted } = await c.var.caller.db.delete(`keys/${c.req.param('id')}`);
   return c.body(null, deleted > 0 ? 204 : 404);
 });
 
@@ -110,7 +117,7 @@ app.delete('/api/session', async (c) => {
 });
 
 app.delete('/api/account', async (c) => {
-  const { pending } = await connectAdmin(openStore(c.env)).tenants.delete(c.var.caller.tenant);
+  const { pending } = await adminOf(c.env).tenants.delete(c.var.caller.tenant);
   return c.body(null, pending ? 202 : 204);
 });
 
@@ -128,7 +135,6 @@ app.onError((error, c) => {
 export default {
   fetch: app.fetch,
   async scheduled({ scheduledTime }, env) {
-    const store = openStore(env);
-    await writeDailyReport(connect(store), connectAdmin(store), new Date(scheduledTime));
+    await writeDailyReport(openTenant(env, 'default'), adminOf(env), new Date(scheduledTime));
   },
 } satisfies ExportedHandler<Env['Bindings']>;

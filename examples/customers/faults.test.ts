@@ -1,8 +1,7 @@
 import { env, exports } from 'cloudflare:workers';
-import { connect } from 'quorate/client';
 import { connectAdmin } from 'quorate/client/admin';
 import { loseNextResponse, refuseNextCalls, takeLeaderAway } from 'quorate/testing/faults';
-import { openStore, type QuorateEnv } from 'quorate/worker';
+import { openStore, openTenant } from 'quorate/worker';
 import { expect, it } from 'vitest';
 import './worker.ts';
 
@@ -15,11 +14,11 @@ async function signUp() {
   const response = await post('/signup', { authorization: 'Bearer welcome' }, account);
   const cookie = response.headers.get('set-cookie')?.split(';')[0] ?? '';
   const tenant = await response.json<{ id: string }>();
-  const store = openStore(env as QuorateEnv, tenant);
+  const store = openStore(env, tenant);
   return {
     tenant,
     pay: async (id: string) => (await post('/my/payments', { cookie }, { id, amount: 30 })).status,
-    credits: async () => (await connect(store).get('account/credits'))?.json(),
+    credits: async () => (await openTenant(env, tenant).get('account/credits'))?.json(),
     leader: async () =>
       (await (await store.fetch('http://quorate/v1/status')).json<{ leader: number }>()).leader,
   };
@@ -50,9 +49,9 @@ it('charges nothing during an outage', async () => {
 it('takes a payment while the members elect a new leader', async () => {
   const { tenant, pay, credits, leader } = await signUp();
   // These tests create tenants with one member, which is faster.
-  await connectAdmin(openStore(env as QuorateEnv)).tenants.update(tenant.id, { size: 3 });
+  await connectAdmin(openStore(env), { strict: true }).tenants.update(tenant.id, { size: 3 });
   const before = await leader();
-  await takeLeaderAway(env as QuorateEnv, tenant);
+  await takeLeaderAway(env, tenant);
   expect(await pay(crypto.randomUUID())).toBe(201);
   expect(await credits()).toBe(70);
   expect([1, 2, 3].filter((member) => member !== before)).toContain(await leader());

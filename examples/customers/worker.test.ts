@@ -1,7 +1,6 @@
 import { createExecutionContext } from 'cloudflare:test';
 import { env } from 'cloudflare:workers';
-import { connect } from 'quorate/client';
-import { openStore, type QuorateEnv } from 'quorate/worker';
+import { openTenant, type QuorateEnv } from 'quorate/worker';
 import { expect, it, vi } from 'vitest';
 import app from './worker.ts';
 
@@ -85,7 +84,7 @@ it("keeps working after the operator's changes, and logs whose payment failed", 
   const { id, accountKey, session } = await signUp();
   await send('PATCH', `/quorate/admin/tenants/${id}`, operator, { labels: { plan: 'gold' } });
   expect((await signUp(accountKey)).id).toBe(id);
-  await connect(openStore(env as QuorateEnv, { id })).put('account/credits', 'plenty');
+  await openTenant(env as QuorateEnv, { id }).put('account/credits', 'plenty');
   expect(await read('/my/export', session)).toMatchObject({ 'account/credits': 'plenty' });
   const log = vi.spyOn(console, 'error').mockImplementation(() => {});
   expect(await pay(session, 1)).toBe(503);

@@ -5,9 +5,9 @@ import { HTTPException } from 'hono/http-exception';
 import { jwt, sign } from 'hono/jwt';
 import { timingSafeEqual } from 'hono/utils/buffer';
 import { sha256 } from 'hono/utils/crypto';
-import { Conflict, connect, type Item, QuorateError } from 'quorate/client';
+import { Conflict, type Item, QuorateError } from 'quorate/client';
 import { connectAdmin, type Tenant } from 'quorate/client/admin';
-import { openStore, type QuorateEnv, serviceAt, tenantServiceAt } from 'quorate/worker';
+import { openStore, openTenant, type QuorateEnv, serviceAt, tenantServiceAt } from 'quorate/worker';
 import * as v from 'valibot';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the class here
@@ -38,7 +38,8 @@ async function bodyOf<T>(c: Context<Env>, schema: v.GenericSchema<T>): Promise<T
 }
 
 /** `cf` places a new tenant near the visitor. */
-const tenants = (c: Context<Env>) => connectAdmin(openStore(c.env), { cf: c.req.raw.cf }).tenants;
+const tenants = (c: Context<Env>) =>
+  connectAdmin(openStore(c.env), { strict: true, cf: c.req.raw.cf }).tenants;
 const customer = (c: Context<Env>) => ({ id: c.var.jwtPayload.storeId });
 
 const app = new Hono<Env>();
@@ -94,7 +95,7 @@ app.post('/signup', async (c) => {
   const tenantName = `c-${await sha256(accountKey)}`.slice(0, 42);
   const tenant = await tenants(c).create(tenantName).catch(existingTenant);
   const storeId = tenant.origin?.id ?? tenant.id;
-  await connect(openStore(c.env, { id: storeId })).transaction(async (tx) => {
+  await openTenant(c.env, { id: storeId }).transaction(async (tx) => {
     if (await tx.get('account/profile')) return;
     tx.put('account/profile', { name });
     if (!(await tx.get('account/credits'))) tx.put('account/credits', welcomeCredits);
@@ -109,7 +110,7 @@ app.post('/signup', async (c) => {
 app.post('/my/payments', async (c) => {
   const { id, amount } = await bodyOf(c, Payment);
   try {
-    await connect(openStore(c.env, customer(c))).transaction((tx) => {
+    await openTenant(c.env, customer(c)).transaction((tx) => {
       tx.increment('account/credits', { by: -amount, min: 0 });
       tx.create(`payments/${id}`, { amount });
     });
@@ -134,13 +135,13 @@ function jsonOrText(item: Item): unknown {
 }
 
 app.get('/my/export', async (c) => {
-  const { items } = await connect(openStore(c.env, customer(c))).list({ prefix: '' });
+  const { items } = await openTenant(c.env, customer(c)).list({ prefix: '' });
   return c.json(Object.fromEntries(items.map((item) => [item.key, jsonOrText(item)])));
 });
 
 app.delete('/my/account', async (c) => {
   // This throws for a suspended customer, who must not erase the payments and start over.
-  await connect(openStore(c.env, customer(c)))
+  await openTenant(c.env, customer(c))
     .get('account/profile')
     .catch((error) => {
       if (error.code !== 'tenant-not-found') throw error;

@@ -1,7 +1,6 @@
 /** The session Worker, spread over several tenants. See README.md in this directory. */
-import { connect } from 'quorate/client';
 import { fixedWindow, rateLimiter } from 'quorate/client/rate-limit';
-import { openStore, type QuorateEnv, serviceAt } from 'quorate/worker';
+import { openTenant, type QuorateEnv, serviceAt } from 'quorate/worker';
 import { homeNear, homeOfKey, homeOfSession, newSessionId } from './homes.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the class among these exports
@@ -15,11 +14,9 @@ const text = (body: string, status = 200) => new Response(body, { status, header
 const tooMany = () => text('Too many requests', 429);
 const noSession = () => text('No session', 401);
 
-const open = (env: QuorateEnv, home: string) => connect(openStore(env, home, { create: false }));
-
 /** A coupon is valid five times a day in the whole world. Its home may be on another continent. */
 async function redeem(env: QuorateEnv, coupon: string): Promise<Response> {
-  const db = open(env, await homeOfKey(coupon));
+  const db = openTenant(env, await homeOfKey(coupon));
   const { allowed, remaining } = await rateLimiter(db, { limits: couponLimits }).consume(coupon);
   return allowed ? Response.json({ remaining }, { headers }) : text('Used up', 409);
 }
@@ -30,7 +27,8 @@ export default {
     if (pathname.startsWith('/quorate/')) return api.fetch(request, env, ctx);
 
     const ip = request.headers.get('cf-connecting-ip') ?? 'local';
-    const limiterAt = (home: string) => rateLimiter(open(env, home), { limits, onOutage: 'admit' });
+    const limiterAt = (home: string) =>
+      rateLimiter(openTenant(env, home), { limits, onOutage: 'admit' });
 
     if (request.method === 'POST') {
       const home = await homeNear(request.cf?.continent, ip);

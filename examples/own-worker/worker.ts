@@ -3,7 +3,7 @@
  * docs/start/own-worker.md.
  */
 import { Hono } from 'hono';
-import { openStore, type QuorateEnv, serviceAt } from 'quorate/worker';
+import { openTenant, type QuorateEnv, serviceAt } from 'quorate/worker';
 
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the class here
 export { RaftNode } from 'quorate/worker';
@@ -15,7 +15,7 @@ app.all('/kv/*', (c) => kv.fetch(c.req.raw, c.env, c.executionCtx));
 
 /** Counts each visit exactly once, even when requests are concurrent. */
 app.post('/visits', async (c) => {
-  const { value } = await openStore(c.env).increment('visits');
+  const { value } = await openTenant(c.env, 'default').increment('visits');
   return c.json({ visits: value }, 200, { 'cache-control': 'no-store' });
 });
 

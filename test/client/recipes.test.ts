@@ -19,7 +19,7 @@ test('the page has a recipe under each heading', () => {
   expect(recipes.length).toBe(page.match(/^## /gm)?.length);
   expect(recipes.length).toBeGreaterThan(7);
   expect(imports).toBe("import { Conflict, connect } from 'quorate-client';");
-  expect(connecting).toBe("const db = connect('http://127.0.0.1:8787');");
+  expect(connecting).toBe("const db = connect('http://127.0.0.1:8787', { strict: true });");
 });
 
 const first = program.split('\n').slice(2).join('\n');
@@ -41,7 +41,7 @@ test('the guide has examples of the ordinary calls', () => {
 test.each([['the first program', first] as const, ...recipes, ...guideExamples])(
   'the recipe runs and prints its documented output: %s',
   async (_, code) => {
-    const { db } = inProcess();
+    const { db } = inProcess({ strict: true, once: true });
     const printed: string[] = [];
     const fakeConsole = { log: (...values: unknown[]) => printed.push(values.join(' ')) };
     const expected = [...code.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, text]) => text);
@@ -61,7 +61,7 @@ test('the program in self-hosting.md receives the first change after it starts',
     "import { connect } from 'quorate';",
     "const db = connect('http://127.0.0.1:2379');",
   ]);
-  const { db } = inProcess();
+  const { db } = inProcess({ strict: true, once: true });
   const script = `export async function run({ db, console }) {\n${lines.join('\n')}\n}`;
   const { run } = await import(`data:text/javascript,${encodeURIComponent(script)}`);
   let printed = '';
@@ -91,7 +91,7 @@ test('the React hook in docs/develop/client.md follows changes until it is unmou
       unmount = effect();
     },
   });
-  const { db } = inProcess();
+  const { db } = inProcess({ strict: true, once: true });
   // React's strict mode mounts a component twice.
   useConfig(db, 'flags/');
   unmount();
@@ -113,7 +113,12 @@ test('the Hono middleware in docs/develop/integrations.md limits each user', asy
     c.set('userId', c.req.path);
     return next();
   });
-  run(app, rateLimiter(inProcess().db, { limits: { api: fixedWindow({ limit: 1, per: '1h' }) } }));
+  run(
+    app,
+    rateLimiter(inProcess({ strict: true, once: true }).db, {
+      limits: { api: fixedWindow({ limit: 1, per: '1h' }) },
+    }),
+  );
   app.get('*', (c) => c.text('ok'));
   const responses = [];
   for (const path of ['/ann', '/bob', '/ann']) responses.push(await app.request(path));

@@ -14,6 +14,7 @@ const page = readFileSync('docs/develop/worker-recipes.md', 'utf8');
 const blocks = [...page.matchAll(/```js\n([\s\S]*?)```/g)].map(([, code = '']) => code);
 const names = ['token', 'webhook', 'job', 'checked', 'kv'];
 const contents = `${names.reduce((code, name) => code.replace('export default', `const ${name} =`), blocks.join(''))}
+  import { openStore } from 'quorate/worker';
   const restock = { fetch: async (_, env) => new Response((await env.FLOW.create({ params: { amount: 5 } })).id) };
   const sync = { fetch: (_, env) => job.scheduled({}, env).then(() => new Response('ok')) };
   /** Holds the lock until it gets an event, which may make it fail. */
