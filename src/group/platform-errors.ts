@@ -54,7 +54,7 @@ export function isOutOfSubrequests(error: unknown): boolean {
 export function platformFault(error: unknown): PlatformFault {
   if (!(error instanceof Error))
     return { maybeDelivered: true, isUnreachable: false, reason: String(error) };
-  if (error instanceof NotSent || error instanceof own.NoNamespace)
+  if (error instanceof NotSent)
     return { maybeDelivered: false, isUnreachable: true, reason: error.message };
   if (error instanceof NoFiles)
     return { maybeDelivered: false, isUnreachable: false, reason: error.message };
@@ -74,19 +74,22 @@ export function platformFault(error: unknown): PlatformFault {
 /** Another Durable Object class fails a member's request in these ways. No outage does. */
 const wrongClass = /does not export a fetch|returned (status 4|an invalid reply)|^SyntaxError/;
 
+/** A subclass causes these errors after its member has served the call, if it reads the reply or drops its headers. */
+export const mayFollowMember = /returned an empty reply|^SyntaxError/;
+
 /** Returns what to change if a call has failed with `reason` because of the Worker's configuration. */
 export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
   // `quorate serve` writes a cluster's configuration, and responses between its nodes may come from a proxy.
   if (nodeList(env) !== null) return undefined;
   if (!env.RAFT_NODE?.idFromName)
-    return 'the name RAFT_NODE is reserved for a Durable Object binding: remove or rename the variable';
+    return 'the name RAFT_NODE is reserved for a Durable Object binding: remove or rename the variable or binding that has it';
   const advice = own.namespaceAdvice.find((text) => reason.includes(text));
   if (advice) return advice;
   if (reason.includes('SQL is not enabled')) return own.sqliteAdvice;
   if (reason.includes('invalid object name undefined'))
-    return 'a Durable Object has not received its name. If RAFT_NODE has a script_name, run both Workers in one wrangler dev, or use a service binding. Otherwise update Wrangler, Miniflare and the Vitest plugin';
+    return 'a Durable Object has not received its name. If RAFT_NODE has a script_name, run both Workers in one wrangler dev, with -c for each, or use a service binding. Otherwise update Wrangler, Miniflare and the Vitest plugin';
   if (/Worker ".*" not found/.test(reason))
-    return 'the Worker that the binding RAFT_NODE names in script_name is not running: start it with wrangler dev, or correct the name';
+    return 'the Worker that the binding RAFT_NODE names in script_name is not running: run both Workers in one wrangler dev, with -c for each, or correct the name';
   if (wrongClass.test(reason) && env.RAFT_NODE === own.ownNodes) return own.exportAdvice;
   if (wrongClass.test(reason))
     return "the class of the binding RAFT_NODE is not Quorate's: set class_name to RaftNode, and export that class of quorate/worker";

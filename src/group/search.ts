@@ -34,7 +34,7 @@ import {
   unresponsiveAfterMs,
 } from './group.ts';
 import { emptyCommand, HedgeTimer, type PendingCall, ping, pingAfterMs } from './hedge-timer.ts';
-import { type PlatformFault, setupAdvice } from './platform-errors.ts';
+import { mayFollowMember, type PlatformFault, setupAdvice } from './platform-errors.ts';
 import {
   type GroupRequest,
   type GroupResult,
@@ -251,6 +251,7 @@ export class LeaderSearch {
     if (carriesRequest) this.once.recordReply(reply);
     if (reply.kind === 'timeout') return this.timedOut(reply.reason);
     if (reply.kind === 'fault') return this.handleFault(call, reply.fault, isNewest);
+    this.once.recordMember();
     contactOf(group, slot).waitedMs = 0;
     if (reply.kind === 'response') {
       const { response, servedBy } = reply;
@@ -343,9 +344,14 @@ export class LeaderSearch {
     counters.faults += 1;
     this.lastFault = reason;
     const advice = setupAdvice(this.request.env, reason);
-    // During a gradual deployment, one member may be broken while the others serve.
-    if (advice && this.misconfigured.add(call.slot).size > 1)
-      return refused('Misconfigured', false, advice);
+    if (advice) {
+      const isNoMember = maybeDelivered && !mayFollowMember.test(reason);
+      if (isNoMember) this.once.recordNoMember(call.carriesRequest);
+      const isSettled = !isNoMember || this.once.isCertainlyUnproposed;
+      // During a gradual deployment, one member may be broken while the others serve.
+      if (this.misconfigured.add(call.slot).size > 1 && isSettled)
+        return refused('Misconfigured', false, advice);
+    }
     if (!maybeDelivered && !isNodeUnreachable) {
       if (this.calls.size > 0) return this.keepWaiting();
       // Nobody knows whether a leader is there, so the next request calls another member.

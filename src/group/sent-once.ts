@@ -19,6 +19,8 @@ export class SentOnce {
   private readonly request: GroupRequest;
   /** Calls whose member may have accepted the write, and may still apply it. */
   private maybeAccepted = 0;
+  /** Those of these calls that have failed as if no member were behind the slot. */
+  private misaddressed = 0;
 
   constructor(request: GroupRequest) {
     this.request = request;
@@ -30,7 +32,9 @@ export class SentOnce {
    */
   maySend(isReachable: boolean): boolean {
     const { kind, repeatable } = this.request;
-    return kind !== 'write' || repeatable === true || (isReachable && this.maybeAccepted === 0);
+    if (kind !== 'write') return true;
+    if (repeatable) return isReachable || this.misaddressed === 0;
+    return isReachable && this.maybeAccepted === 0;
   }
 
   /** Whether a member may have the write, so that no other member may get it. */
@@ -50,6 +54,25 @@ export class SentOnce {
 
   recordReply(reply: MemberResult): void {
     if (this.request.kind === 'write' && wasNotProposed(reply)) this.maybeAccepted -= 1;
+  }
+
+  /**
+   * A call has failed as it does if the Worker's binding or class is wrong. For a write, that proves
+   * nothing yet, because the reply alone may have been damaged. So the next call is only a probe. If it
+   * fails in such a way too, the objects are not members, and none has proposed the write.
+   */
+  recordNoMember(carriedRequest: boolean): void {
+    if (this.request.kind !== 'write' || !this.request.repeatable) return;
+    if (carriedRequest) this.misaddressed += 1;
+    else {
+      this.maybeAccepted -= this.misaddressed;
+      this.misaddressed = 0;
+    }
+  }
+
+  /** A member has replied, so earlier calls may have reached one too. */
+  recordMember(): void {
+    this.misaddressed = 0;
   }
 
   /**

@@ -22,7 +22,7 @@ const toml = readFileSync('examples/own-worker/wrangler.toml', 'utf8').replace(/
 const source = `
 import { connect } from './client/index.ts';
 import { connectAdmin } from './client/entries/admin.ts';
-import { openStore, serviceAt } from './src/worker.ts';
+import { openStore, openTenant, serviceAt } from './src/worker.ts';
 import { DurableObject } from 'cloudflare:workers';
 export { RaftNode } from './src/worker.ts';
 export class Room extends DurableObject { fetch() { return new Response(null, { status: 426 }); } }
@@ -47,6 +47,9 @@ const watched = async (env, ctx, path, message) => {
 };
 const calls = {
   default: (env) => connect(openStore(env)).increment('visits'),
+  once: (env) => openTenant(env, 'default').increment('visits'),
+  onceInTenant: (env) => openTenant(env, 'shop', { create: true }).put('a', 1),
+  transaction: (env) => openTenant(env, 'default').transaction((tx) => tx.put('a', 1)),
   tenant: (env) => connect(openStore(env, 'shop', { create: true })).put('a', 1),
   admin: (env) => connectAdmin(openStore(env)).tenants.create('acme'),
   watch: (env) => connect(openStore(env)).watch({ key: 'visits', from: 1, signal: AbortSignal.timeout(6000) }).next(),
@@ -74,6 +77,10 @@ beforeAll(async () => {
     format: 'esm',
     external: ['cloudflare:*', 'node:*', 'workerd:*'],
   });
+  const bundle = readFileSync(join(directory, 'worker.js'), 'utf8');
+  const renamed = bundle.replace(' as RaftNode,', ' as Member,');
+  writeFileSync(join(directory, 'no-export.js'), renamed);
+  writeFileSync(join(directory, 'other-class.js'), renamed.replace(' as Room,', ' as RaftNode,'));
   writeFileSync(join(directory, 'no-class.js'), 'export default {};');
   writeFileSync(join(directory, 'no-default.js'), 'export class RaftNode {}');
   writeFileSync(join(directory, 'stub.js'), 'export default {}; export class RaftNode {}');
@@ -97,12 +104,16 @@ function harnessOf(configs: readonly string[]): TestHarness {
 const changed = (from: string | RegExp, to = '') => toml.replace(from, to);
 const dated = (date: string) => changed(/"2026.*\n.*/, `"${date}"`);
 const boundTo = (name: string) => toml.replaceAll('RaftNode', name);
+const unbound = (main: string, name = 'RaftNode') =>
+  jsonc.replace('worker.ts', main).replace('["RaftNode"]', `["${name}"]`);
 const migrations = /\[\[migrations.*?"\]/s;
-const embedded = ['default', 'tenant', 'admin', 'watch', 'rest', 'etcd'];
+/** These have an outcome. */
+const calls = ['once', 'onceInTenant', 'transaction', 'default', 'tenant', 'admin'];
+const embedded = [...calls, 'watch', 'rest', 'etcd'];
 const otherWatches = ['etcdWatch', 'socket', 'etcdSocket'];
 const bound = ['get', 'put'];
 const works = /^works$/;
-const noBinding = /misconfigured.* the name RAFT_NODE/;
+const noExport = /misconfigured.*export the class RaftNode/;
 const noSqlite = /misconfigured.*new_sqlite_classes/;
 const otherClass = /misconfigured.*set class_name to RaftNode/;
 
@@ -120,13 +131,24 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   [
     'no binding, and a date without ctx.exports',
     dated('2025-11-16').replace('RAFT_NODE', 'STORE'),
-    noBinding,
+    /misconfigured.*enable_ctx_exports/,
     [...embedded, ...otherWatches],
   ],
   [
+    'no binding, and the flag enable_ctx_exports',
+    dated('2025-11-16')
+      .replace('RAFT_NODE', 'STORE')
+      .replace('[vars]', 'compatibility_flags = ["enable_ctx_exports"]\n[vars]'),
+    works,
+  ],
+  ['no binding, and no migration', jsonc.replace(/"migrations": \[.*/, ''), noSqlite],
+  ['no binding, and new_classes', jsonc.replace('new_sqlite_classes', 'new_classes'), noSqlite],
+  ['no binding, and no export', unbound('no-export.js', 'Member'), noExport],
+  ['no binding, and another class named RaftNode', unbound('other-class.js'), noExport],
+  [
     'a variable instead of the binding',
     changed(/\[\[durable.*?RaftNode"/s).replace('[vars]', '[vars]\nRAFT_NODE = "RaftNode"'),
-    noBinding,
+    /misconfigured.*the name RAFT_NODE is reserved/,
   ],
   ['no migration', changed(migrations), noSqlite],
   ['new_classes', changed('new_sqlite_classes', 'new_classes'), noSqlite],
@@ -138,6 +160,11 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
     changed('class_name = "RaftNode"', '$&\nscript_name = "absent"').replace(migrations, ''),
     /misconfigured.*script_name/,
     [...embedded, ...otherWatches],
+  ],
+  [
+    'a script_name that runs in the same process',
+    changed('class_name = "RaftNode"', '$&\nscript_name = "w0"').replace(migrations, ''),
+    works,
   ],
   [
     'a service that is not running',
@@ -153,7 +180,7 @@ describe('the first calls of a Worker with', () => {
   beforeAll(async () => {
     harness = harnessOf(setups.map(([, config]) => config));
     await harness.listen();
-  }, 120_000);
+  }, 180_000);
   afterAll(() => harness.close());
 
   for (const [at, [name, , expected, paths = embedded]] of setups.entries())
@@ -163,6 +190,8 @@ describe('the first calls of a Worker with', () => {
         const text = await (await harness.getWorker(`w${at}`).fetch(`/${path}`)).text();
         expect.soft(text, path).toMatch(expected);
         expect(text).not.toMatch(/^unknown/);
+        if (expected !== works && calls.includes(path))
+          expect.soft(text, path).toMatch(/^not-applied/);
         if (expected !== works) expect.soft(Date.now() - began, path).toBeLessThan(5_000);
       }
     });
