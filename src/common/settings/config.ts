@@ -207,11 +207,15 @@ function givenIn(env: Env, name: string): unknown {
   }
 }
 
-/** No released Worker lacks the binding, so one that does can have the safer default. */
-function valueIn(env: Env, name: string): unknown {
-  const isImplied = name === optOutName && worker.exports && !givenIn(env, 'RAFT_NODE');
-  return givenIn(env, name) ?? (isImplied ? 'true' : undefined);
-}
+/**
+ * Without the binding, only the prefixed names count. Environments and previews inherit no variables, so a
+ * forgotten opt-out would otherwise let the application's API_TOKEN open the store.
+ */
+const impliesPrefix = (env: Env) =>
+  Boolean(worker.exports) && !givenIn(env, 'RAFT_NODE') && (givenIn(env, optOutName) ?? '') === '';
+
+const valueIn = (env: Env, name: string): unknown =>
+  name === optOutName && impliesPrefix(env) ? 'true' : givenIn(env, name);
 
 const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
 const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
@@ -230,8 +234,13 @@ function warnOfIgnoredNames(env: Env): void {
       `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
     );
   if (!isPrefixedOnly(valueIn(env, optOutName))) return;
-  const cause = givenIn(env, optOutName) ? `of ${optOutName}` : 'RAFT_NODE is not bound';
-  for (const name of ignoredNames(names))
+  const ignored = new Set(ignoredNames(names));
+  const isImplied = impliesPrefix(env);
+  // Nobody has chosen the prefix here, so even a bucket without a schedule may be meant for Quorate.
+  const hasDestination = names.some((name) => /^QUORATE_BACKUP(S|_TO)$/.test(name));
+  if (isImplied && names.includes('BACKUPS') && !hasDestination) ignored.add('BACKUPS');
+  const cause = isImplied ? 'RAFT_NODE is not bound' : `of ${optOutName}`;
+  for (const name of ignored)
     warnOnce(`${name} is ignored because ${cause}; rename it to ${prefix}${name}`);
 }
 
