@@ -5,8 +5,8 @@ ARG BASE_IMAGE=node:24-slim
 FROM ${BASE_IMAGE} AS build
 WORKDIR /src
 COPY . .
-# npm ci also builds dist/.
-RUN npm ci && npm prune --omit=dev --ignore-scripts
+# npm ci also builds dist/. dist/light is the package for Workers.
+RUN npm ci && npm prune --omit=dev --ignore-scripts && rm -r dist/light
 
 FROM ${BASE_IMAGE}
 # workerd verifies S3 endpoints and webhooks against the system's CAs, which slim images omit.

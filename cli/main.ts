@@ -43,7 +43,9 @@ useOneLineErrors(program);
 program.hook('preSubcommand', (_, command) => {
   const isLight = !existsSync(join(import.meta.dirname, 'worker.js'));
   if (isLight && ['serve', 'bridge', 'migrate'].includes(command.name()))
-    program.error(`${command.name()} needs the full package quorate, but this is quorate-worker`);
+    program.error(
+      `${command.name()} needs the full package quorate, but this is quorate-worker. Install quorate in another directory, and run the command there.`,
+    );
 });
 program.commandsGroup('Run the service:');
 defineServe(program.command('serve'), { worker });

@@ -1,4 +1,4 @@
-/** Writes the type declarations of both packages. */
+/** Writes the type declarations of all packages. */
 import { execFileSync } from 'node:child_process';
 import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';

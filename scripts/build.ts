@@ -12,7 +12,7 @@
  * - testing/: `quorate/testing` and `quorate/testing/faults`
  * - client/: the client library, which `npm publish ./dist/client` also publishes as quorate-client.
  *   Each file client/entries/NAME.ts becomes `quorate-client/NAME` and `quorate/client/NAME`.
- * - light/: the package quorate-worker, which has no server and no dependencies
+ * - light/: the package quorate-worker, which has neither the server nor dependencies
  */
 import {
   copyFileSync,
@@ -64,8 +64,8 @@ const emptyMap = `//# sourceMappingURL=data:application/json;base64,${btoa(
   JSON.stringify({ version: 3, sources: [], names: [], mappings: '' }),
 )}`;
 
-/** Returns the bundle's input files. */
-async function buildPackagedWorker(): Promise<object> {
+/** Returns the paths of the bundle's input files. */
+async function buildPackagedWorker(): Promise<string[]> {
   const page = await buildConsole();
   const { metafile } = await build({
     ...workerBuild,
@@ -76,12 +76,12 @@ async function buildPackagedWorker(): Promise<object> {
     metafile: true,
   });
   await buildWorkerModules(join(scratch, 'worker'), emptyMap);
-  return writeLicenses(scratch, { ...page.inputs, ...metafile.inputs });
+  return Object.keys({ ...page.inputs, ...metafile.inputs });
 }
 
-function writeLicenses(target: string, inputs: object): object {
+function writeLicenses(target: string, inputs: readonly string[]): void {
   const directories = new Map<string, string>();
-  for (const path of Object.keys(inputs)) {
+  for (const path of inputs) {
     // pnpm nests its packages, so the name follows the last node_modules.
     const [directory, name] = /^.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path) ?? [];
     if (directory && name) directories.set(name, resolve(root, directory));
@@ -90,7 +90,6 @@ function writeLicenses(target: string, inputs: object): object {
     .map(([name, directory]) => `${name}\n\n${licenseOf(directory)}`)
     .sort();
   writeFileSync(join(target, 'LICENSES.txt'), licenses.join(`\n${'-'.repeat(80)}\n`));
-  return inputs;
 }
 
 function licenseOf(directory: string): string {
@@ -199,26 +198,31 @@ async function buildClient(): Promise<void> {
 }
 
 /** Users install this package under the name `quorate`, so it has the same paths as the full one. */
-async function buildLight(workerInputs: object): Promise<void> {
+async function buildLight(workerInputs: readonly string[]): Promise<void> {
   const light = join(scratch, 'light');
   const { metafile } = await build({
     ...programBuild,
     entryPoints: { quorate: 'cli/main.ts' },
     outdir: join(light, 'dist'),
     // Only the commands that cli/main.ts refuses in this package load these.
-    external: '@grpc/grpc-js fs-native-extensions koffi node-sqlite3-wasm prom-client ws'.split(
-      ' ',
-    ),
+    external: [
+      '@grpc/grpc-js',
+      'fs-native-extensions',
+      'koffi',
+      'node-sqlite3-wasm',
+      'prom-client',
+      'ws',
+    ],
     // The bundled CommonJS packages call `require`.
     banner: { js: "const require = (await import('node:module')).createRequire(import.meta.url);" },
     metafile: true,
   });
-  for (const name of readdirSync(scratch))
-    if (/^(api|client|store|tenant|worker)(\.d\.ts)?$|\.json$/.test(name))
-      cpSync(join(scratch, name), join(light, 'dist', name), { recursive: true });
-  for (const name of ['testing/faults.js', 'testing/faults.d.ts'])
-    cpSync(join(scratch, name), join(light, 'dist', name));
-  writeLicenses(join(light, 'dist'), { ...workerInputs, ...metafile.inputs });
+  // The top-level scripts are the unbundled CLI and the server's Worker.
+  const exclude = ['light', '*.js', 'testing/{index,supervisor}.*', 'client/package.json'];
+  for (const file of globSync('**/*.*', { cwd: scratch, exclude }))
+    cpSync(join(scratch, file), join(light, 'dist', file));
+  writeLicenses(join(light, 'dist'), [...workerInputs, ...Object.keys(metafile.inputs)]);
+  copyFileSync(join(root, 'scripts', 'worker-package.md'), join(light, 'README.md'));
   copyFileSync(join(root, 'LICENSE'), join(light, 'LICENSE'));
   const { version, license, repository, exports, sideEffects, engines } = readPackage();
   const manifest = {
@@ -228,7 +232,6 @@ async function buildLight(workerInputs: object): Promise<void> {
     type: 'module',
     bin: { quorate: 'dist/quorate.js' },
     exports: { ...exports, './testing': undefined },
-    files: ['dist', '!dist/client/package.json'],
   };
   writeFileSync(join(light, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 }
@@ -263,6 +266,7 @@ writeFileSync(
   join(scratch, 'tenants.schema.json'),
   `${JSON.stringify(tenantFileSchema(), null, 2)}\n`,
 );
+writeLicenses(scratch, workerInputs);
 buildTypes(scratch);
 await buildLight(workerInputs);
 rmSync(dist, { recursive: true, force: true });

@@ -1,5 +1,5 @@
 /**
- * `npm run release [-- --tag vX.Y.Z]` prepares the tarballs of `quorate` and `quorate-client`. It publishes nothing.
+ * `npm run release [-- --tag vX.Y.Z]` prepares the tarballs of the three packages. It publishes nothing.
  * test/e2e/package.test.ts builds, packs, installs and uses them. They are copied to release/ only if it passes.
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -12,7 +12,7 @@ import { spawnGuard } from '../cli/serving/guard.ts';
 
 const root = join(import.meta.dirname, '..');
 const output = join(root, 'release');
-const packages = ['quorate', 'quorate-client'];
+const packages = ['quorate', 'quorate-client', 'quorate-worker'];
 
 // The handlers are registered first, so that no signal can leave a process or a file behind.
 const interrupted = new AbortController();
@@ -105,7 +105,7 @@ async function release(scratch: string): Promise<void> {
     const kilobytes = Math.round(statSync(join(output, file)).size / 1000).toLocaleString('en');
     console.log(`./release/${file}: ${kilobytes} kB, ${counts[index]} tests passed`);
   }
-  console.log('Both packages were installed and tested. Nothing was published.');
+  console.log('All packages were installed and tested. Nothing was published.');
   warnIfUncommitted();
 }
 

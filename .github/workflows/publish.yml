@@ -1,4 +1,4 @@
-# Publishes both packages when a tag such as v1.2.3 is pushed. See CONTRIBUTING.md.
+# Publishes the three packages when a tag such as v1.2.3 is pushed. See CONTRIBUTING.md.
 name: Publish
 
 on:
@@ -32,7 +32,7 @@ jobs:
           path: release/*.tgz
           if-no-files-found: error
 
-  # Each package has its own job, so you can retry one after the other has been published.
+  # Each package has its own job, so you can retry one after another has been published.
   publish:
     needs: [ci, pack]
     runs-on: ubuntu-24.04
@@ -44,7 +44,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        package: [quorate, quorate-client]
+        package: [quorate, quorate-client, quorate-worker]
     steps:
       - uses: actions/setup-node@v6
         with:

@@ -1,6 +1,6 @@
 // @module-tag long
 /**
- * Builds and packs both packages, and uses them in empty directories with nothing but Node and npm.
+ * Builds and packs the three packages, and uses them in empty directories with nothing but Node and npm.
  * `npm run release` runs this file, and sets PACK_DESTINATION to keep the tarballs that were tested.
  */
 import { execFile, spawn } from 'node:child_process';
@@ -14,6 +14,7 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -33,6 +34,7 @@ import { workersKvItem } from '../../src/common/transfer/json-item.ts';
 import { GrpcClient } from '../support/bridge.ts';
 import { isBrowserMissing } from '../support/browser.ts';
 import { sessionWorker, workerIn } from '../support/documented-workers.ts';
+import { freePort } from '../support/free-port.ts';
 import { checkCustomersExample } from './customers-example.ts';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -45,9 +47,10 @@ const { engines, version } = JSON.parse(readFileSync(join(root, 'package.json'),
 const versions = { 20: /^>=(20\.\d+\.\d+)$/.exec(engines.node)?.[1], 22: '22' };
 
 const packed = process.env.PACK_DESTINATION ?? tempDir;
-/** The directories in which `quorate` and `quorate-client` are installed. */
+/** The directories in which the packages are installed. */
 const serverDir = join(tempDir, 'packed');
 const clientDir = join(tempDir, 'client');
+const lightDir = join(tempDir, 'light');
 
 /**
  * By major version, a directory with that Node alone. 20 is the oldest that `engines` names.
@@ -97,12 +100,17 @@ async function installNodes(): Promise<void> {
 
 const tarballOf = (name: string) => join(packed, `${name}-${version}.tgz`);
 
-async function packAndInstall(name: string, source: string, directory: string): Promise<void> {
+async function packAndInstall(
+  name: string,
+  source: string,
+  directory: string,
+  alias = '',
+): Promise<void> {
   // Skips `prepare`, which replaces files of src that other tests read. The install from git runs
   // it.
   await npm(24, source, 'pack', '--ignore-scripts', '--pack-destination', packed);
   mkdirSync(directory);
-  await npm('system', directory, 'install', '--prefix', directory, tarballOf(name));
+  await npm('system', directory, 'install', '--prefix', directory, alias + tarballOf(name));
 }
 
 beforeAll(async () => {
@@ -111,6 +119,7 @@ beforeAll(async () => {
     await run(process.execPath, [join(root, 'scripts', 'build.ts')]);
   await packAndInstall('quorate', root, serverDir);
   await packAndInstall('quorate-client', join(root, 'dist', 'client'), clientDir);
+  await packAndInstall('quorate-worker', join(root, 'dist', 'light'), lightDir, 'quorate@file:');
 }, installMs);
 afterAll(() => rmSync(tempDir, { recursive: true, force: true }));
 
@@ -120,8 +129,9 @@ async function withProgram(
   cwd: string,
   args: readonly string[],
   use: (urls: string[]) => Promise<void>,
+  variables = {},
 ): Promise<void> {
-  const env = { ...environment(major), PORT: '0', DATA_DIR: `data${major}` };
+  const env = { ...environment(major), PORT: '0', DATA_DIR: `data${major}`, ...variables };
   const npx = spawn('npx', args, { cwd, env });
   // npx can exit while the program is still writing its data directory. The pipes outlast both.
   const closed = once(npx, 'close');
@@ -300,12 +310,15 @@ it('stores a value', async () => {
 `;
 
 /** Creates a project that uses the installed package, from an example and the named code blocks of a page. */
-function createProject({ example, page }: { example?: string; page?: string }): string {
+function createProject(
+  { example, page }: { example?: string; page?: string },
+  installed = serverDir,
+): string {
   const project = mkdtempSync(join(tempDir, 'project-'));
   if (example) cpSync(join(root, 'examples', example), project, { recursive: true });
   const modules = join(project, 'node_modules');
   mkdirSync(join(modules, '@cloudflare'), { recursive: true });
-  symlinkSync(join(serverDir, 'node_modules', 'quorate'), join(modules, 'quorate'));
+  symlinkSync(join(installed, 'node_modules', 'quorate'), join(modules, 'quorate'));
   // The checkout already has the other packages that a user installs.
   for (const name of ['wrangler', 'vitest', '@cloudflare/vitest-plugin', 'hono', 'valibot'])
     symlinkSync(join(root, 'node_modules', name), join(modules, name));
@@ -443,10 +456,6 @@ describe('the package quorate', () => {
     expect(stdout).toContain(JSON.stringify(wanted));
   });
 
-  it('passes the test of examples/starter', async () => {
-    expect(await runVitest(createProject({ example: 'starter' }))).toContain('1 passed');
-  });
-
   it('passes the tests of examples/backend', async () => {
     expect(await runVitest(createProject({ example: 'backend' }))).toContain('7 passed');
   });
@@ -526,6 +535,7 @@ describe('the package quorate', () => {
   it("installs none of the project's development tools", () => {
     const installed = readdirSync(join(empty, 'node_modules'));
     expect(installed).toContain('workerd');
+    expect(existsSync(join(empty, 'node_modules', 'quorate', 'dist', 'light'))).toBe(false);
     for (const tool of ['wrangler', 'esbuild', 'typescript', 'vitest', 'node', 'miniflare'])
       expect(installed).not.toContain(tool);
   });
@@ -614,6 +624,104 @@ describe('the package quorate-client', () => {
     const args = [...flags.split(' '), ...roots, ...environmentFlags, 'program.ts'];
     await run(join(modules, '.bin', 'tsc'), args, { cwd: empty });
   });
+});
+
+describe('the package quorate-worker', () => {
+  const modules = join(lightDir, 'node_modules');
+  const tarball = tarballOf('quorate-worker');
+  const manifestIn = (directory: string) =>
+    JSON.parse(readFileSync(join(directory, 'node_modules', 'quorate', 'package.json'), 'utf8'));
+  const quorate = (args: string[], url = '') => {
+    const options = {
+      cwd: lightDir,
+      env: { ...environment(20), QUORATE_URL: url, QUORATE_TOKEN: 'sesame' },
+    };
+    return run(join(modules, '.bin', 'quorate'), args, options);
+  };
+
+  it('takes at most 10 MB, and has no dependency and no script', () => {
+    expect(readdirSync(modules).filter((name) => name[0] !== '.')).toEqual(['quorate']);
+    expect(Object.keys(manifestIn(lightDir)).join()).not.toMatch(/dependencies|scripts/i);
+    const files = readdirSync(modules, { recursive: true, encoding: 'utf8' });
+    const sizes = files.map((file) => statSync(join(modules, file)).size);
+    expect(sizes.reduce((sum, size) => sum + size)).toBeLessThan(10_000_000);
+  });
+
+  it("has the full package's exports, except the test server, and their types resolve", async () => {
+    const { './testing': _, ...exports } = manifestIn(serverDir).exports;
+    expect(manifestIn(lightDir).exports).toEqual(exports);
+    const bin = join(root, 'node_modules', '.bin');
+    await run(join(bin, 'publint'), ['run', tarball, '--strict']);
+    await run(join(bin, 'attw'), [tarball, '--profile', 'esm-only', '--no-definitely-typed']);
+  });
+
+  it('has a client and a CLI that work without Wrangler beside them', async () => {
+    writeFileSync(join(lightDir, 'client.mjs'), clientProgram('quorate/client'));
+    writeFileSync(join(lightDir, 'tenants.yaml'), 'tenants:\n  acme: {}\n');
+    const use = async ([url = '']: string[]) => {
+      const options = { cwd: lightDir, env: environment(20) };
+      expect((await run('node', ['client.mjs', url], options)).stdout).toContain('put,delete 2');
+      await useCli(20, lightDir, url);
+      for (const command of [
+        'apply tenants.yaml',
+        'export keys.yaml --prefix count',
+        'import keys.yaml --tenant acme',
+        'snapshot acme.snapshot --tenant acme',
+        'restore acme.snapshot --tenant copy',
+        'check',
+      ])
+        await quorate(command.split(' '), url);
+      expect((await quorate(['get', 'count', '--tenant', 'copy'], url)).stdout).toBe('2');
+    };
+    const variables = { API_TOKEN: 'sesame', OPEN_DEFAULT: 'true', DATA_DIR: 'data-light' };
+    await withProgram(24, serverDir, ['quorate', 'serve'], use, variables);
+  });
+
+  it.each(['serve', 'bridge', 'migrate'])('names the full package for %s', async (command) => {
+    await expect(quorate([command])).rejects.toThrow(`${command} needs the full package`);
+  });
+
+  it('passes the test of examples/starter', async () => {
+    expect(await runVitest(createProject({ example: 'starter' }, lightDir))).toContain('1 passed');
+  });
+
+  it('injects the faults of examples/customers', async () => {
+    const project = createProject({ example: 'customers' }, lightDir);
+    expect(await runVitest(project, 'faults.test')).toMatch(/Tests +\d+ passed/);
+  });
+});
+
+it('npm run create writes projects that work without their fresh clone, on the oldest Node', {
+  tags: 'nightly',
+  timeout: installMs,
+}, async () => {
+  const clone = join(tempDir, 'quorate');
+  await run('git', ['clone', '--quiet', root, clone]);
+  const env = { ...environment(20), NO_COLOR: '1', WRANGLER_SEND_METRICS: 'false' };
+  const npmIn = (cwd: string, ...args: string[]) => run('npm', args, { cwd, env });
+  const templates = ['starter', 'customers'];
+  for (const name of templates) await npmIn(clone, 'run', 'create', '--', `../my-${name}`, name);
+  rmSync(clone, { recursive: true });
+  for (const name of templates) {
+    const project = join(tempDir, `my-${name}`);
+    expect((await npmIn(project, 'test')).stdout).toMatch(/Tests +\d+ passed/);
+    await npmIn(project, 'run', 'check');
+    await npmIn(project, 'run', 'deploy', '--', '--dry-run');
+  }
+  const port = String(await freePort());
+  const args = ['start', '--', '--ip', '127.0.0.1', '--port', port, '--inspector-port', '0'];
+  const server = spawn('npm', args, { cwd: join(tempDir, 'my-starter'), env, detached: true });
+  const closed = once(server, 'close');
+  let log = '';
+  for (const stream of [server.stdout, server.stderr]) stream.on('data', (data) => (log += data));
+  try {
+    const url = `http://127.0.0.1:${port}`;
+    await expect.poll(() => log, { timeout: 120_000 }).toContain(`Ready on ${url}`);
+    expect(await (await fetch(url)).json()).toEqual({ visits: 1 });
+  } finally {
+    if (server.pid && server.exitCode === null) process.kill(-server.pid, 'SIGKILL');
+    await closed;
+  }
 });
 
 it('npm installs it from its repository, and it serves', {

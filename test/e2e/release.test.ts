@@ -14,10 +14,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-const tarballs = ['quorate-1.2.3.tgz', 'quorate-client-1.2.3.tgz'];
+const packages = ['quorate', 'quorate-client', 'quorate-worker'];
+const tarballs = packages.map((name) => `${name}-1.2.3.tgz`);
 const report = (status: string) =>
   JSON.stringify({
-    testResults: ['quorate', 'quorate-client'].map((name) => ({
+    testResults: packages.map((name) => ({
       assertionResults: [{ ancestorTitles: [`the package ${name}`], status }],
     })),
   });

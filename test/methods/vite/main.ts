@@ -1,5 +1,5 @@
 /**
- * New projects outside the checkout, made of the packed package, the session Worker and the manual's
+ * New projects outside the checkout, made of the package quorate-worker, the session Worker and the manual's
  * configurations. Run it with `.ci/vite`.
  */
 import assert from 'node:assert/strict';
@@ -32,13 +32,15 @@ const env = {
   DO_NOT_TRACK: '1',
 };
 const timeout = 240_000;
+/** A bundle that contains Quorate has more than 1,000 KiB. */
+const uploaded = /Total Upload: \d{4}/;
 
 async function run(cwd: string, file: string, ...args: string[]): Promise<string> {
   const { stdout, stderr } = await promisify(execFile)(file, args, { cwd, env, timeout });
   return stdout + stderr;
 }
 
-await run(root, 'npm', 'pack', '--ignore-scripts', '--pack-destination', directory);
+await run(root, 'npm', 'pack', './dist/light', '--pack-destination', directory);
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 function codeBlock(page: string, name: string): string {
@@ -57,7 +59,7 @@ async function createProject(files: string[], packages: Record<string, string>):
   for (const name of ['quorate', '@cloudflare'])
     mkdirSync(join(modules, name), { recursive: true });
   // Vite would treat a linked package as source code, and not as a dependency.
-  const tarball = join(directory, `quorate-${version}.tgz`);
+  const tarball = join(directory, `quorate-worker-${version}.tgz`);
   await run(join(modules, 'quorate'), 'tar', 'xzf', tarball, '--strip-components=1');
   const devDependencies: Record<string, string> = {};
   for (const [name, source] of Object.entries({ ...packages, '.bin': '.bin' })) {
@@ -115,7 +117,7 @@ async function expectSessions(cwd: string, file: string, ...args: string[]): Pro
 test('Wrangler serves and bundles it', async () => {
   const project = await createProject(['wrangler.jsonc'], { wrangler: 'wrangler' });
   await expectSessions(project, 'wrangler', 'dev', '--ip', '127.0.0.1', '--inspector-port', '0');
-  assert.match(await run(project, 'wrangler', 'deploy', '--dry-run'), /RAFT_NODE/);
+  assert.match(await run(project, 'wrangler', 'deploy', '--dry-run'), uploaded);
 });
 
 for (const [config, plugin, cli, ...flags] of [
@@ -129,5 +131,5 @@ for (const [config, plugin, cli, ...flags] of [
     await expectSessions(project, 'vite', 'dev', ...address);
     await run(project, 'vite', 'build');
     await expectSessions(project, 'vite', 'preview', ...address);
-    assert.match(await run(project, cli, 'deploy', '--dry-run', ...flags), /RAFT_NODE/);
+    assert.match(await run(project, cli, 'deploy', '--dry-run', ...flags), uploaded);
   });
