@@ -59,6 +59,9 @@ const purposes = {
   test: 'Runs the tests',
   check: 'Checks the types',
   types: "Generates the types of `env`. Run it after you change Wrangler's configuration",
+  preview: 'Builds the application, and serves the build',
+  'deploy:store':
+    "Deploys the store's Worker. Run it before the first deployment, and after you upgrade Quorate",
   deploy: 'Deploys to Cloudflare',
 };
 

@@ -1,7 +1,5 @@
-/** Counts its visits, and serves Quorate's HTTP API and console under /kv. See docs/start/own-worker.md. */
 import { openTenant, serviceAt } from 'quorate/worker';
 
-// biome-ignore lint/performance/noBarrelFile: the runtime looks for the class here
 export { RaftNode } from 'quorate/worker';
 
 const api = serviceAt('/kv');

@@ -19,6 +19,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import own from '../../package.json' with { type: 'json' };
 import { stepsOf } from '../../scripts/launcher/commands.mjs';
+import { workerIn } from '../support/documented-workers.ts';
 
 const top = mkdtempSync(join(tmpdir(), 'quorate-create-'));
 const read = (file: string) => readFileSync(join(top, file), 'utf8');
@@ -69,6 +70,14 @@ function create(args: string[], { npm = '', node = '24.11.0' } = {}) {
   const done = once(child, 'close').then(([status]) => ({ status, output }));
   return { child, done, output: () => output };
 }
+
+it("the tutorial shows the starter's files", () => {
+  const page = 'docs/start/own-worker.md';
+  expect(workerIn(page)).toBe(read('clone/examples/starter/worker.ts'));
+  const config = read('clone/examples/starter/wrangler.jsonc').replace('starter', 'own-worker');
+  const text = readFileSync(join(import.meta.dirname, '..', '..', page), 'utf8');
+  expect(text.replace(/^ +\/\/.*\n/gm, '')).toContain(config);
+});
 
 it('builds the package before it packs it', () => {
   expect(stepsOf(['create', 'app']).steps).toEqual([
