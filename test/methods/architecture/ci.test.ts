@@ -115,7 +115,7 @@ function runNightly(then: string) {
   const cwd = mkdtempSync(join(tmpdir(), 'quorate-nightly-'));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
   cpSync(join(root, '.ci'), join(cwd, '.ci'), { recursive: true });
-  for (const name of ['npm', '.ci/browser', '.ci/programs', '.ci/languages']) {
+  for (const name of ['npm', '.ci/browser', '.ci/programs', '.ci/languages', '.ci/frameworks']) {
     const script = `#!/bin/sh\necho $LONG_TESTS ${name} "$@" >>calls\n${then}`;
     writeFileSync(join(cwd, name), script, { mode: 0o755 });
   }
@@ -135,7 +135,9 @@ const replaysIn = (stdout: string) =>
 it('.ci/nightly runs all tests without a filter', { tags: 'linux' }, () => {
   const { status, calls } = runNightly('');
   expect(status).toBe(0);
-  expect(calls).toEqual(expect.arrayContaining(['true npm test', '.ci/programs', '.ci/languages']));
+  expect(calls).toEqual(
+    expect.arrayContaining(['true npm test', '.ci/programs', '.ci/languages', '.ci/frameworks']),
+  );
 });
 
 it('.ci/nightly continues after failures, and ends with their replay commands', {

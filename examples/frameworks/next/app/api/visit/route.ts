@@ -1,0 +1,6 @@
+import { database } from '../../../lib/db';
+
+export async function POST() {
+  const { value } = await database().increment('public/visits');
+  return Response.json({ visits: value });
+}

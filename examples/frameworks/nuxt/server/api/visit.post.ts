@@ -1,0 +1,4 @@
+export default defineEventHandler(async (event) => {
+  const { value } = await database(event).increment('public/visits');
+  return { visits: value };
+});

@@ -1,0 +1,6 @@
+import { database } from '../../../lib/server/db.ts';
+
+export async function POST() {
+  const { value } = await database().increment('public/visits');
+  return Response.json({ visits: value });
+}

@@ -1,0 +1,9 @@
+import { createFileRoute } from '@tanstack/react-router';
+import { database } from '../db.server.ts';
+
+async function POST() {
+  const { value } = await database().increment('public/visits');
+  return Response.json({ visits: value });
+}
+
+export const Route = createFileRoute('/api/visit')({ server: { handlers: { POST } } });

@@ -1,0 +1,142 @@
+/**
+ * Creates a project from each template of examples/frameworks, and uses it as its README says, with the
+ * framework's real tools and Chromium. Run it with `.ci/frameworks`, which accepts the names of templates.
+ */
+import assert from 'node:assert/strict';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { openBrowser } from '../../support/browser.ts';
+import { freePort } from '../../support/free-port.ts';
+import { processesWith } from '../../support/processes-with.ts';
+
+const root = join(import.meta.dirname, '../../..');
+const directory = mkdtempSync(join(tmpdir(), 'quorate-frameworks-'));
+const browser = await openBrowser();
+after(async () => {
+  await browser.close();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+const env = {
+  // A framework that detects a coding agent or CI changes how its server runs.
+  ...Object.fromEntries(
+    Object.entries(process.env).filter(([name]) =>
+      /^(PATH|HOME|npm_config_.*|NODE_EXTRA_CA_CERTS|\w+_PROXY)$/i.test(name),
+    ),
+  ),
+  NO_COLOR: '1',
+  // The tools must neither use the developer's account nor contact Cloudflare.
+  XDG_CONFIG_HOME: directory,
+  CLOUDFLARE_CF_FETCH_ENABLED: 'false',
+  WRANGLER_SEND_METRICS: 'false',
+  DO_NOT_TRACK: '1',
+  ASTRO_TELEMETRY_DISABLED: '1',
+  NEXT_TELEMETRY_DISABLED: '1',
+  NUXT_TELEMETRY_DISABLED: '1',
+};
+const timeout = 900_000;
+
+async function run(cwd: string, file: string, ...args: string[]): Promise<string> {
+  const done = promisify(execFile)(file, args, { cwd, env, timeout });
+  const { stdout, stderr } = await done.catch((error) => assert.fail(`${error}${error.stdout}`));
+  return stdout + stderr;
+}
+
+async function until(what: string, isTrue: () => unknown, waitMs = timeout): Promise<void> {
+  for (const endMs = Date.now() + waitMs; !(await isTrue()); await sleep(200))
+    assert.ok(Date.now() < endMs, `timed out waiting until ${what}`);
+}
+
+async function expectLiveCounter(url: string): Promise<void> {
+  const visit = async () => {
+    const response = await fetch(`${url}/api/visit`, { method: 'POST', headers: { origin: url } });
+    assert.equal(response.status, 200, await response.clone().text());
+    return ((await response.json()) as { visits: number }).visits;
+  };
+  const first = await visit();
+  assert.match(await (await fetch(url)).text(), new RegExp(`>${first}</output>`));
+
+  const page = await browser.newPage();
+  try {
+    page.setDefaultTimeout(120_000);
+    const shows = (count: number) => page.locator(`output:text-is("${count}")`).waitFor();
+    await page.goto(url);
+    const counts = await Promise.all(Array.from({ length: 5 }, visit));
+    assert.equal(new Set(counts).size, 5);
+    await shows(first + 5);
+    // Vite may have reloaded the page, so only a further change shows that it is live.
+    await shows(await visit());
+    await page.getByRole('button', { name: 'Add one' }).click();
+    await shows(first + 7);
+  } finally {
+    await page.close();
+  }
+
+  const statusOf = async (key: string, method = 'GET') =>
+    (await fetch(`${url}/kv/v1/kv/${key}`, { method, headers: { origin: url } })).status;
+  assert.equal(await statusOf('public/visits'), 200);
+  assert.equal(await statusOf('private'), 403);
+  await statusOf('public/visits', 'DELETE');
+  assert.equal(await visit(), first + 8);
+}
+
+/** Ctrl-C must stop every process that the script has started. */
+async function serve(cwd: string, script: string): Promise<void> {
+  const port = String(await freePort());
+  const args = ['run', script, '--', '--port', port];
+  const server = spawn('npm', args, { cwd, env, detached: true });
+  const closed = once(server, 'close');
+  let log = '';
+  for (const output of [server.stdout, server.stderr]) output.on('data', (text) => (log += text));
+  const signal = (name: string) =>
+    server.exitCode === null && process.kill(-Number(server.pid), name);
+  try {
+    await until('it listens', () => log.includes(`localhost:${port}`) || server.exitCode !== null);
+    assert.equal(server.exitCode, null);
+    await expectLiveCounter(`http://localhost:${port}`);
+    signal('SIGINT');
+    await until('its processes have exited', () => processesWith(cwd).length === 0, 60_000);
+    await closed;
+  } catch (cause) {
+    signal('SIGKILL');
+    for (const pid of processesWith(cwd)) process.kill(Number(pid), 'SIGKILL');
+    throw new Error(`npm run ${script}:\n${log}`, { cause });
+  }
+}
+
+const chosen = process.argv.slice(2);
+for (const name of chosen.length > 0 ? chosen : readdirSync(join(root, 'examples/frameworks')))
+  test(name, async (t) => {
+    const project = join(directory, `my-${name}`);
+    await run(root, process.execPath, 'scripts/create.ts', project, name);
+    // The report at the end comes only after many minutes.
+    const step = (title: string, check: () => Promise<unknown>) =>
+      t.test(title, async () => {
+        await check().catch((error) => {
+          console.error(error);
+          throw error;
+        });
+      });
+    const npmRun = (...args: string[]) => run(project, 'npm', 'run', ...args);
+    await step('checks its types', () => npmRun('check'));
+    await step('shows a live counter in development', () => serve(project, 'start'));
+    await step('shows a live counter from its build', () => serve(project, 'preview'));
+    await step('passes a dry run of its deployment', async () => {
+      const output = await npmRun('deploy', '--', '--dry-run');
+      assert.match(output, /--dry-run: exiting now/);
+      if (!existsSync(join(project, 'store'))) return;
+      assert.match(output, new RegExp(`my-${name}-store#Server`));
+      assert.match(await npmRun('deploy:store', '--', '--dry-run'), /--dry-run: exiting now/);
+    });
+    await step('still checks its types after a build', async () => {
+      await npmRun('types');
+      await npmRun('check');
+    });
+    rmSync(project, { recursive: true });
+  });
