@@ -3,7 +3,7 @@
 import { scheduleBackups } from '../../src/control/backups/round.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { Cluster, Instance } from './cluster.ts';
-import { Fleet, type JsonResponse } from './fleet.ts';
+import { Fleet, type JsonResponse, type Vars } from './fleet.ts';
 
 export const minute = 60_000;
 export const hour = 60 * minute;
@@ -67,7 +67,7 @@ export class Deployment extends Fleet {
   bucketMs = 20;
 
   /** The deployment starts a minute after `predecessor` was lost. */
-  constructor(bucket: Bucket, vars: Partial<RouterEnv> = {}, predecessor?: Deployment, seed = 1) {
+  constructor(bucket: Bucket, vars: Vars = {}, predecessor?: Deployment, seed = 1) {
     const startMs = predecessor ? predecessor.world.now + minute : year2027;
     const backups = { BACKUP_EVERY: '1h', BACKUP_SECRET: 'hush', BACKUPS: bucket.binding() };
     // IDs are drawn from the seed, and a deployment must not repeat those of its predecessor.

@@ -56,8 +56,8 @@ export const oldDateProblem = lacksFlag('streams_enable_constructors')
 
 const prefix = 'QUORATE_';
 const optOutName = `${prefix}PREFIXED_ONLY`;
-/** This setting deletes data, and an application may have had the name first. So a Worker must use the prefix. */
-const usageDaysName = settings.keepUsageDays.name;
+/** An application may have had these names first, so a Worker must use the prefix. */
+const laterNames: readonly string[] = [settings.keepUsageDays.name, settings.reportsHourly.name];
 const destinationNames = /^(?:QUORATE_)?((?:BACKUP_TO_|BACKUP_OUTSIDE_|AWS_).*)/;
 /** Messages omit these values, which may be or contain secrets, and any URL with a user or a query. */
 const hiddenNames = /(SECRET|URL|KEYS|ENDPOINT)$/;
@@ -70,7 +70,7 @@ const isPrefixedOnly = (optOut: unknown) =>
 /** Returns the name under which a setting is read. */
 function nameIn(env: Env, name: string): string {
   const prefixed = withPrefix(name);
-  if (name === usageDaysName && env[ownBindingsName] !== 'true') return prefixed;
+  if (laterNames.includes(name) && env[ownBindingsName] !== 'true') return prefixed;
   return isPrefixedOnly(env[optOutName]) || (env[prefixed] ?? null) !== null ? prefixed : name;
 }
 
@@ -120,6 +120,11 @@ function parse(env: Env, server: ServerVariables) {
     messages.push(
       `${nameIn(env, 'PACKED_ROWS')}=false has no effect: all tenants use packed rows. You can remove it.`,
     );
+  const reportsOnce = !values.reportsHourly && values.reportsDaily && values.backupEvery !== '';
+  if (!values.reportsHourly && !reportsOnce)
+    messages.push(
+      `${nameIn(env, 'HOURLY_REPORTS')}=false has no effect: it needs both ${nameIn(env, 'USAGE_REPORTS')}=daily and ${nameIn(env, 'BACKUP_EVERY')}`,
+    );
   if (oldDateProblem) messages.push(oldDateProblem);
   const destinations: Record<string, string> = {};
   for (const key of Object.keys(env)) {
@@ -132,6 +137,8 @@ function parse(env: Env, server: ServerVariables) {
   return {
     ...values,
     problems: messages,
+    /** Tenants report once between backups, so later writes do not repeat a report that the registry has lost. */
+    reportsOnce,
     /** The S3 credentials and the jurisdictions' destinations, by their names without the prefix. */
     destinations,
     /** `locationHints` is a default (router/env.ts, control/member-control.ts), and not the operator's choice. */
@@ -219,7 +226,7 @@ const valueIn = (env: Env, name: string): unknown =>
 
 const bareNames = [...Object.values(settings).map(({ name }) => name), ...bindings];
 const prefixedNames = ['RAFT_NODE', optOutName, ...bareNames.map(withPrefix)];
-const allNames = [...prefixedNames, ...bareNames.filter((name) => name !== usageDaysName)];
+const allNames = [...prefixedNames, ...bareNames.filter((name) => !laterNames.includes(name))];
 
 function namesToRead(env: Env): string[] {
   if (valueIn(env, ownBindingsName) === 'true') return Object.keys(env);
@@ -229,10 +236,9 @@ function namesToRead(env: Env): string[] {
 
 function warnOfIgnoredNames(env: Env): void {
   const names = Object.keys(env);
-  if (names.includes(usageDaysName) && !names.includes(spelling().of(usageDaysName)))
-    warnOnce(
-      `Quorate ignores ${usageDaysName} in this Worker, and reads ${prefix}${usageDaysName}`,
-    );
+  for (const name of laterNames)
+    if (names.includes(name) && !names.includes(spelling().of(name)))
+      warnOnce(`Quorate ignores ${name} in this Worker, and reads ${prefix}${name}`);
   if (!isPrefixedOnly(valueIn(env, optOutName))) return;
   const ignored = new Set(ignoredNames(names));
   const isImplied = impliesPrefix(env);

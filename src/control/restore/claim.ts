@@ -6,6 +6,7 @@
 
 import type { TenantId } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
+import { configOf } from '../../common/settings/config.ts';
 import { groupStatus, witnessesOf } from '../../group/status.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { moveGroup } from '../members/group-move.ts';
@@ -90,8 +91,9 @@ export class TenantClaim {
     if (!isPlaceholderFor(holder, id)) return;
     if (!record || !this.progress.row.vacated?.hadRecord) {
       await dropRecord(this.context, holder);
-      // The placeholder has kept the implicit tenant's reports from their row.
-      if (await isReachedByName(this.context, name)) await relistImplicit(this.context, name);
+      // The placeholder has kept the tenant's reports from their row, and the next one may follow the next round.
+      if (configOf(this.base.env).reportsOnce || (await isReachedByName(this.context, name)))
+        await relistImplicit(this.context, name);
       return this.unretireName(name);
     }
     const { tenant, ...flags } = restoredRecord(this.base.env, record);

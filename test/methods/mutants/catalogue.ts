@@ -9,6 +9,7 @@ import { nameMutants } from './names.ts';
 import { readLeaseMutants } from './read-leases.ts';
 import { recoveryMutants } from './recovery.ts';
 import { replayMutants } from './replay.ts';
+import { reportMutants } from './reports.ts';
 import { resendMutants } from './resends.ts';
 import { slownessMutants } from './slowness.ts';
 import { transactionMutants } from './transactions.ts';
@@ -437,6 +438,7 @@ export const mutants: readonly Mutant[] = [
   ...featureMutants,
   ...deploymentMutants,
   ...replayMutants,
+  ...reportMutants,
   ...slownessMutants,
   ...resendMutants,
   ...transactionMutants,

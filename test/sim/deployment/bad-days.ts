@@ -123,7 +123,7 @@ export async function recoverLaggingRegistry(run: Run): Promise<void> {
 }
 
 /** Only the first `kept` entries of `work` reach the survivor, and then the other members lose their data. */
-async function loseRegistryEntries(run: Run, kept: number, work: () => Promise<void>) {
+export async function loseRegistryEntries(run: Run, kept: number, work: () => Promise<void>) {
   const { fleet, random } = run;
   await run.finishBackground();
   await fleet.sleep(5 * minute);

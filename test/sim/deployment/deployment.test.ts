@@ -73,6 +73,23 @@ test('backups and recoveries follow their keys', {
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });
 
+test('a round saves the writes that follow a lost report', { timeout: 300_000 }, async () => {
+  expect(await check(2, 'reports')).toContain('commit without a reminder');
+});
+
+test.for([
+  [1, 'recovery of the registry'],
+  [3, 'rebuild of the cluster'],
+  [4, 'restore of the registry'],
+  [5, 'restore that replaces the tenants'],
+] as const)(
+  'seed %i: no round skips a tenant after a %s',
+  { tags: 'nightly', timeout: 300_000 },
+  async ([seed, title]) => {
+    expect(await check(seed, 'reports')).toContain(title);
+  },
+);
+
 test.for([110, 150])('seed %i grows and shrinks a cluster', { tags: 'nightly' }, async (seed) => {
   expect(await check(seed)).toContain('cluster scaled');
 });

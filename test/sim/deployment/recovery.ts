@@ -63,19 +63,23 @@ export async function checkRecovery(run: Run): Promise<void> {
 
 /** Call this after a round of backups that began without faults, and after the last write. */
 export function checkBackups(run: Run): void {
-  const { fleet, ledger } = run;
+  const { ledger } = run;
   for (const name of run.names) {
     const { holder: id } = ledger.current(name);
     if (id === null || needsOperator(run, id)) continue;
-    const revisions = fleet.bucket
-      .names(`${folderOf({ name, id })}/`)
-      .map((file) => Number(/\.r(\d+)\.(.*\.)?snapshot$/.exec(file)?.[1] ?? 0));
-    const saved = Math.max(0, ...revisions);
+    const saved = savedRevision(run, name, id);
     const unsaved = ledger
       .servedBy(id)
       .find(({ written, revision }) => written !== undefined && revision > saved);
     if (unsaved) throw new Violation(`no backup has an acknowledged write: ${unsaved.text}`);
   }
+}
+
+export function savedRevision({ fleet }: Run, name: string, id: string): number {
+  const revisions = fleet.bucket
+    .names(`${folderOf({ name, id })}/`)
+    .map((file) => Number(/\.r(\d+)\.(.*\.)?snapshot$/.exec(file)?.[1] ?? 0));
+  return Math.max(0, ...revisions);
 }
 
 async function persist(send: () => Promise<Exchange>): Promise<Exchange> {

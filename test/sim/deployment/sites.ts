@@ -55,7 +55,7 @@ import { InvocationMeter } from '../../support/platform-limits.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';
 import { Bucket, Deployment, minute } from '../disaster.ts';
-import type { Gate } from '../fleet.ts';
+import type { Gate, Vars } from '../fleet.ts';
 
 /** Everything that connects a member to the control plane. The rest of `Reports` is only output. */
 type ControlPlane = Founding &
@@ -73,7 +73,7 @@ export interface Layout {
   readonly distanceMs: number;
   /** Whether the disks can take a second copy of a member. */
   readonly hasRoom: boolean;
-  readonly vars: Partial<RouterEnv>;
+  readonly vars: Vars;
 }
 
 /** The end of a call. `slot` is 0 for a router, a job or a ping. */
