@@ -30,7 +30,8 @@ export interface Customers {
    * new isolate, because among many quiet customers, an isolate seldom serves the same one twice.
    */
   readonly isBusy?: boolean;
-  readonly reports: 'continuous' | 'daily';
+  /** `once` is `daily` with HOURLY_REPORTS=false. */
+  readonly reports: 'continuous' | 'daily' | 'once';
   readonly hasBackups?: boolean;
   /** The payments that each customer has made at sign-up. */
   readonly earlierPayments?: number;
@@ -46,17 +47,21 @@ export interface Customers {
 /** A store packs its responses into fewer rows once it has stored 32. */
 const usual = {
   operation: 'pay',
-  reports: 'daily',
+  reports: 'once',
   hasBackups: true,
   earlierPayments: 40,
 } as const;
 const hourly = { ...usual, perDay: 24, count: 6 };
 const daily = { ...usual, perDay: 1, count: 15 };
+const busy = { ...usual, perDay: 600, isBusy: true, count: 3 };
+const alone = { layout: () => ({ size: 1 }) };
 
 export const customerRows: readonly (Customers & { name: string; count: number })[] = [
-  { name: 'A payment a second', ...usual, perDay: 600, isBusy: true, count: 3 },
+  { name: 'A payment a second', ...busy },
+  { name: '… with one member', ...busy, ...alone },
   { name: 'A payment an hour', ...hourly },
   { name: '… without backups', ...hourly, hasBackups: false },
+  { name: '… with hourly reports', ...hourly, reports: 'daily' },
   { name: '… with `USAGE_REPORTS=continuous`', ...hourly, reports: 'continuous' },
   { name: 'A payment a day', ...daily },
   { name: '… in a new store', ...daily, earlierPayments: 0 },
@@ -65,28 +70,31 @@ export const customerRows: readonly (Customers & { name: string; count: number }
   { name: 'A payment on one plain Durable Object', ...hourly, isPlain: true },
 ];
 
-const waking = { delays: reportedDelays };
-
-export const wakingRows: typeof customerRows = [
-  { name: 'A payment an hour', ...hourly, ...waking },
-  { name: 'A payment a day', ...daily, ...waking },
-  { name: 'A get an hour', ...hourly, ...waking, operation: 'get', earlierPayments: 0 },
-  { name: 'A payment on one plain Durable Object', ...hourly, ...waking, isPlain: true },
-];
+const inOneRegion = { layout: (origin: Origin) => ({ regions: [origin, origin, origin] }) };
 
 /** `count` is the number of customers that are added to a deployment with one. */
-export const marginalRows: typeof customerRows = [
+const added: typeof customerRows = [
   { name: 'Idle', ...usual, perDay: 0, earlierPayments: 0, count: 9 },
-  { name: 'A payment a day', ...daily, count: 9 },
-  { name: 'A payment an hour', ...hourly, count: 3 },
   {
-    name: '… with three members in one region',
-    ...hourly,
-    count: 3,
-    layout: (origin) => ({ regions: [origin, origin, origin] }),
+    name: '… with hourly reports',
+    ...usual,
+    perDay: 0,
+    earlierPayments: 0,
+    reports: 'daily',
+    count: 9,
   },
-  { name: '… with one member', ...hourly, count: 3, layout: () => ({ size: 1 }) },
+  { name: 'A payment an hour', ...hourly, count: 3 },
+  { name: '… with three members in one region', ...hourly, ...inOneRegion, count: 3 },
+  { name: '… with one member', ...hourly, ...alone, count: 3 },
+  { name: '… with hourly reports', ...hourly, reports: 'daily', count: 3 },
+  { name: '… on a plain Durable Object', ...hourly, isPlain: true, count: 3 },
+  { name: 'A payment a day', ...daily, count: 9 },
+  { name: '… with one member', ...daily, ...alone, count: 9 },
+  { name: '… with hourly reports', ...daily, reports: 'daily', count: 9 },
+  { name: 'A get an hour', ...hourly, operation: 'get', earlierPayments: 0, count: 3 },
 ];
+
+export const marginalRows = added.map((row) => ({ ...row, delays: reportedDelays }));
 
 const keep = '7 daily, 4 weekly';
 const filesPerPage = 1_000;
@@ -95,12 +103,13 @@ const worker = await bundleFile('bench/app/customers.worker.ts');
 function applicationOf({ isPlain, reports, hasBackups }: Customers, bucket: Bucket): Application {
   if (isPlain) return applications.plainCustomers;
   const { operations } = applications;
-  const vars = { ...operations.vars, USAGE_REPORTS: reports };
+  const vars = { ...operations.vars, USAGE_REPORTS: reports === 'once' ? 'daily' : reports };
   if (!hasBackups) return { ...operations, vars };
   const backups = {
     BACKUP_EVERY: '1d',
     BACKUP_KEEP: keep,
     BACKUP_SECRET: 'x'.repeat(32),
+    QUORATE_HOURLY_REPORTS: String(reports !== 'once'),
   };
   return { ...operations, vars: { ...vars, ...backups }, bucket };
 }
@@ -178,10 +187,10 @@ function storageDollarsPerMonth(site: Site, bucket: Bucket): number {
 }
 
 /** Measures the cost of one more customer as the difference between two deployments, in which the fixed costs cancel out. */
-export async function measureMarginal(row: Customers, added: number) {
+export async function measureMarginal(row: Customers, count: number) {
   const few = await measureCustomers({ ...row, hasBusyRegistry: true }, 1);
-  const more = await measureCustomers({ ...row, hasBusyRegistry: true }, 1 + added);
-  const each = (name: keyof typeof few.totals) => (more.totals[name] - few.totals[name]) / added;
+  const more = await measureCustomers({ ...row, hasBusyRegistry: true }, 1 + count);
+  const each = (name: keyof typeof few.totals) => (more.totals[name] - few.totals[name]) / count;
   // Both buckets fit into one page, so the customer's share of a page is missing from the difference.
   const listing = (each('files') / filesPerPage) * bucketPrices.list;
   return {

@@ -1,6 +1,6 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [waking] [marginal] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [customers] [marginal] [prices]
  * By default, it runs the first three parts.
  */
 
@@ -10,13 +10,7 @@ import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { bindingRows, measureBinding } from './binding.ts';
 import { origins } from './cloud.ts';
-import {
-  customerRows,
-  marginalRows,
-  measureCustomers,
-  measureMarginal,
-  wakingRows,
-} from './customers.ts';
+import { customerRows, marginalRows, measureCustomers, measureMarginal } from './customers.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
 import {
   locks,
@@ -94,10 +88,10 @@ async function steadyCells(setup: Setup): Promise<Cells> {
   return [...latencies.map((ms) => `${Math.round(ms)} ms`), ...dollars];
 }
 
-const printCustomers = (rows: typeof customerRows) =>
+const printCustomers = () =>
   printTable(
     ['Each customer', 'Europe', 'North America', 'Asia', 'Registry calls', 'R2 calls', 'A million'],
-    rows,
+    customerRows,
     async (row) => {
       const { latencyMs, registryCalls, bucketCalls, dollarsPerMillion } = await measureCustomers(
         row,
@@ -108,6 +102,35 @@ const printCustomers = (rows: typeof customerRows) =>
         registryCalls.toFixed(2),
         bucketCalls.toFixed(2),
         `$${dollarsPerMillion.toFixed(2)}`,
+      ];
+    },
+  );
+
+const printMarginal = () =>
+  printTable(
+    [
+      'One more customer',
+      'Europe',
+      'North America',
+      'Asia',
+      'A million requests or idle days',
+      'Operations of 10,000 for a month',
+      'Their storage',
+    ],
+    marginalRows,
+    async (row) => {
+      const { latencyMs, dollarsPerDay, storageDollarsPerMonth } = await measureMarginal(
+        row,
+        row.count,
+      );
+      const dollars = [
+        (dollarsPerDay / (row.perDay || 1)) * 1e6,
+        dollarsPerDay * 30 * 10_000,
+        storageDollarsPerMonth * 10_000,
+      ];
+      return [
+        ...origins.map((origin) => (row.perDay > 0 ? `${Math.round(latencyMs(origin))} ms` : '')),
+        ...dollars.map((amount) => `$${amount.toFixed(2)}`),
       ];
     },
   );
@@ -162,36 +185,10 @@ const parts: Record<string, () => Promise<void>> = {
     printTable(['Workload', ...billHeadings], transactions, async (workload) =>
       billCells(await measurePrice(workload)),
     ),
-  customers: () => printCustomers(customerRows),
-  waking: () => printCustomers(wakingRows),
-  marginal: () =>
-    printTable(
-      [
-        'One more customer',
-        'Europe',
-        'North America',
-        'Asia',
-        'A million payments or idle days',
-        'Operations of 10,000 for a month',
-        'Their storage',
-      ],
-      marginalRows,
-      async (row) => {
-        const { latencyMs, dollarsPerDay, storageDollarsPerMonth } = await measureMarginal(
-          row,
-          row.count,
-        );
-        const dollars = [
-          (dollarsPerDay / (row.perDay || 1)) * 1e6,
-          dollarsPerDay * 30 * 10_000,
-          storageDollarsPerMonth * 10_000,
-        ];
-        return [
-          ...origins.map((origin) => (row.perDay > 0 ? `${Math.round(latencyMs(origin))} ms` : '')),
-          ...dollars.map((amount) => `$${amount.toFixed(2)}`),
-        ];
-      },
-    ),
+  customers: printCustomers,
+  marginal: printMarginal,
+  // Earlier versions printed the prices with wakes separately.
+  waking: printMarginal,
   async prices() {
     const cellsOf = async (workload: Workload) => billCells(await measurePrice(workload));
     const monthly = [...billHeadings, 'Dollars per month'];
