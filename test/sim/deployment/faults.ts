@@ -10,7 +10,7 @@ import { drawSlowdown } from '../slowdowns.ts';
 import { hurry } from './clients.ts';
 import { hasSoundMajority, leaderOf, recordHarm, slotsOf } from './members.ts';
 import { type Choice, type Run, Violation } from './run.ts';
-import type { Block } from './sites.ts';
+import { type Block, holdsData } from './sites.ts';
 import { slowDown } from './slowness.ts';
 
 /** A member may return a changed value until a hash check finds it, so no client reads this key. */
@@ -194,6 +194,8 @@ async function damageTable(run: Run, name: string): Promise<void> {
   const group = groupOf(run, name);
   const slot = anySlot(run, group);
   if (!slotsOf(group).includes(slot)) return;
+  // A purge may have emptied the slot already, and the checks would take its unreadable table for data.
+  if (!holdsData(group, slot) && group.status(slot).isDeleted) return;
   if (!hasSoundMajority(run, group, (other) => other === slot) && run.chance(0.8)) return;
   const table = run.random.pick(busyTables);
   run.log(`${table} of ${group.tenant}/${slot} becomes unreadable`);

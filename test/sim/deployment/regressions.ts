@@ -50,4 +50,5 @@ export const regressions: readonly Regression[] = [
   { seed: 270109, focus: 'alerts', bug: 'a follower behind a slow link counted as unreachable' },
   { seed: 1270137, focus: 'alerts', bug: "a follower's slow disk made an alert come and go" },
   { seed: 1270105, bug: 'a follower behind a slow link deposed a working leader' },
+  { seed: 1791014, bug: 'the checker took an unreadable table of a purged slot for data' },
 ];
