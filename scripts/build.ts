@@ -145,6 +145,9 @@ async function buildTesting(): Promise<void> {
   await build({
     ...libraryBuild,
     entryPoints: ['src/testing/faults.ts'],
+    // The package quorate-worker has no dependencies.
+    packages: 'bundle',
+    external: ['cloudflare:workers', 'vitest'],
     outdir: join(scratch, 'testing'),
     plugins: [sharedClient('testing'), sharedWorker],
   });

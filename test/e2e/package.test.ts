@@ -664,7 +664,7 @@ describe('the package quorate-worker', () => {
       await useCli(20, lightDir, url);
       for (const command of [
         'apply tenants.yaml',
-        'export keys.yaml --prefix count',
+        'export keys.yaml',
         'import keys.yaml --tenant acme',
         'snapshot acme.snapshot --tenant acme',
         'restore acme.snapshot --tenant copy',
