@@ -32,9 +32,8 @@ export const bundleFile = (path: string) => bundle({ entryPoints: [path] });
 export function bundleSessions({ batch = false } = {}): Promise<Bundle> {
   const resolveDir = workerBuild.absWorkingDir;
   const source = sessionWorker();
-  if (!source.includes('openStore(env)')) throw new Error('the session Worker opens another store');
-  const contents = batch
-    ? source.replace('openStore(env)', "openStore(env, 'default', { batch: true })")
-    : source;
+  const opening = "openTenant(env, 'default', { ";
+  if (!source.includes(opening)) throw new Error('the session Worker opens another store');
+  const contents = batch ? source.replace(opening, `${opening}batch: true, `) : source;
   return bundle({ stdin: { contents, loader: 'ts', resolveDir } });
 }
