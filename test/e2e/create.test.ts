@@ -76,7 +76,7 @@ it("the tutorial shows the starter's files", () => {
   expect(workerIn(page)).toBe(read('clone/examples/starter/worker.ts'));
   const config = read('clone/examples/starter/wrangler.jsonc').replace('starter', 'own-worker');
   const text = readFileSync(join(import.meta.dirname, '..', '..', page), 'utf8');
-  expect(text.replace(/^ +\/\/.*\n/gm, '')).toContain(config);
+  expect(text).toContain(config);
 });
 
 it('builds the package before it packs it', () => {

@@ -284,21 +284,6 @@ it('admits 20 requests of each visitor', async () => {
 });
 `;
 
-/** Continues the page's own test file, which saves loading the package twice. */
-const honoTest = `
-import app from './app.ts';
-
-it('signs in and out', async () => {
-  const send = (method, headers) => app.request('/session', { method, headers }, env);
-  const headers = { cookie: (await send('POST')).headers.get('set-cookie').split(';')[0] };
-  expect(await (await send('GET', headers)).json()).toEqual({ user: 'ann' });
-  expect((await send('GET')).status).toBe(401);
-  expect((await send('GET', headers)).headers.get('cache-control')).toBe('no-store');
-  await send('DELETE', headers);
-  expect((await send('GET', headers)).status).toBe(401);
-});
-`;
-
 const namespaceTest = `
 import { env } from 'cloudflare:workers';
 import { expect, it } from 'vitest';
@@ -326,12 +311,10 @@ function createProject(
   return project;
 }
 
-const testingPage = 'docs/start/testing-your-code.md';
-
-function saveCodeBlocks(page: string, project: string, only?: readonly string[]): void {
+function saveCodeBlocks(page: string, project: string): void {
   const markdown = readFileSync(join(root, page), 'utf8');
   for (const [, name = '', text = ''] of markdown.matchAll(/^`([\w.]+)`:\n\n```\w+\n(.*?)^```/gms))
-    if (!only || only.includes(name)) writeFileSync(join(project, name), text);
+    writeFileSync(join(project, name), text);
 }
 
 async function runVitest(cwd: string, ...filters: string[]): Promise<string> {
@@ -376,16 +359,14 @@ describe('the package quorate', () => {
     expect(links.filter((link) => !existsSync(join(installed, link)))).toEqual([]);
   });
 
-  it('works in the Worker of docs/start/own-worker.md, whose test passes', async () => {
-    const project = createProject({ page: 'start/own-worker.md' });
-    saveCodeBlocks(testingPage, project, ['vitest.config.mts', 'worker.test.ts']);
-    appendFileSync(join(project, 'worker.test.ts'), honoTest);
-    expect(await runVitest(project)).toContain('2 passed');
+  it('works in the ticket shop of the manual, whose tests pass', async () => {
+    const project = createProject({ example: 'starter', page: 'start/ticket-shop.md' });
+    saveCodeBlocks('docs/start/testing-your-code.md', project);
+    expect(await runVitest(project)).toContain('3 passed');
   });
 
   it('works in the session Worker, and in the Worker of the README', async () => {
-    const project = createProject({ page: 'start/own-worker.md' });
-    saveCodeBlocks(testingPage, project, ['vitest.config.mts', 'worker.test.ts']);
+    const project = createProject({ example: 'starter' });
     writeFileSync(join(project, 'worker.ts'), sessionWorker());
     writeFileSync(join(project, 'readme.ts'), workerIn('README.md'));
     writeFileSync(join(project, 'worker.test.ts'), readmeWorkerTest);
@@ -471,8 +452,7 @@ describe('the package quorate', () => {
     writeFileSync(worker, readFileSync(worker, 'utf8').replace('export default app', extended));
     cpSync(join(import.meta.dirname, 'customer-recipes.js'), join(project, 'recipes.test.js'));
     await compileWorker(project, 'recipes.ts', '--skipLibCheck');
-    saveCodeBlocks(testingPage, project, ['customers.test.ts']);
-    expect(await runVitest(project)).toContain('21 passed');
+    expect(await runVitest(project)).toContain('20 passed');
   });
 
   it.skipIf(isBrowserMissing)(

@@ -72,6 +72,7 @@ it('both pages use one server, whose console shows three members', async () => {
     'npm start',
     failover,
     'npm test',
+    'npm run create -- ../my-app',
     'npm install',
     wranglerDev,
     `KV=${KV}`,

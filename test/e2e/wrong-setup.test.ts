@@ -15,7 +15,7 @@ const blockWith = (text: string) =>
     .split('```')
     .find((part, at) => at % 2 === 1 && part.includes(text))
     ?.replace(/.*\n/, '') ?? '';
-const jsonc = blockWith('"exports"');
+const jsonc = blockWith('"migrations"');
 const toml = readFileSync('examples/own-worker/wrangler.toml', 'utf8').replace(/^#.*\n/gm, '');
 
 /** Each path makes one kind of first call, and responds with "works" or the error. */
@@ -121,7 +121,7 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ['the configuration as JSON', jsonc, works],
   [
     'the configuration as JSON, with exports',
-    jsonc.replace(/\/\/.*instead: (.*)\n.*/, '"exports": { $1 }'),
+    jsonc.replace(/"migrations".*/, `"exports": { ${/"RaftNode": \{.*?\}/.exec(guide)} }`),
     works,
   ],
   ['the oldest date, and no flags', dated('2022-11-30'), works],

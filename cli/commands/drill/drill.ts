@@ -32,7 +32,7 @@ import {
 } from './probes.ts';
 import { ScratchTenant } from './scratch.ts';
 
-/** A field is null if it was not measured. docs/start/deploy.md explains each code of a finding. */
+/** A field is null if it was not measured. docs/reference/cli.md explains each code of a finding. */
 const noResults = () => ({
   platform: null as Scratch['platform'] | null,
   founding_ms: null as number | null,
