@@ -644,7 +644,7 @@ describe('the package quorate-worker', () => {
       await useCli(20, lightDir, url);
       for (const command of [
         'apply tenants.yaml',
-        'export keys.yaml',
+        'export keys.yaml --values-only',
         'import keys.yaml --tenant acme',
         'snapshot acme.snapshot --tenant acme',
         'restore acme.snapshot --tenant copy',
