@@ -59,6 +59,9 @@ async function expectLiveCounter(url: string): Promise<void> {
     assert.equal(response.status, 200, await response.clone().text());
     return ((await response.json()) as { visits: number }).visits;
   };
+  // Nuxt serves a page of its own while it starts.
+  const hasCounter = async () => (await (await fetch(url)).text()).includes('</output>');
+  await until('it serves the page', hasCounter, 300_000);
   const first = await visit();
   assert.match(await (await fetch(url)).text(), new RegExp(`>${first}</output>`));
 
