@@ -46,7 +46,7 @@ export interface Tenant {
   readonly created_at: string;
   /** A deleted tenant can be undeleted until then. */
   readonly purge_at?: string | undefined;
-  /** From the tenant's last report, which can be an hour old. */
+  /** From the tenant's last report, which can be an hour old, or 30 hours with daily reports. */
   readonly usage?:
     | { readonly bytes: number; readonly revision: number; readonly reported_at: string }
     | undefined;
@@ -345,6 +345,8 @@ function tokensOf(calls: Calls): Tokens {
       const body = jsonOf(
         checkedFields(strict, 'tokens.create', token, 'scope name prefixes! ttl'),
       );
+      if (strict && token?.prefixes && !Array.isArray(token.prefixes))
+        throw invalid('tokens.create() needs "prefixes" as an array');
       // An empty list, like an empty prefix in it, would grant all keys.
       if (strict && (token?.prefixes?.length === 0 || token?.prefixes?.includes('')))
         throw invalid('tokens.create() got an empty "prefixes"; to grant all keys, omit it');

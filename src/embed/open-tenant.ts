@@ -1,6 +1,6 @@
 /** The build maps the imports of values to the package's modules (scripts/build-worker.ts), so add no others. */
 import type { Client, ConnectOptions } from '../../client/index.ts';
-import { connect, inheritedNames, withInherited } from '../../client/internal.ts';
+import { checkedFields, connect } from '../../client/internal.ts';
 import { openStore, type StoreOptions, type TenantById } from './open-store.ts';
 
 export interface TenantOptions
@@ -15,6 +15,9 @@ export interface TenantOptions
   readonly once?: boolean | undefined;
 }
 
+const names =
+  'create once batch timeout attemptTimeout concurrency queue breaker consistency after cf waitUntil onEvent';
+
 /** The options of `connect` that would have no effect. */
 const refused = {
   token: "it acts as the operator. To check a caller's token, use serviceAt()",
@@ -24,7 +27,7 @@ const refused = {
 
 /**
  * Returns a strict client for a tenant, by its name or as `{ id }`. Its calls fail with `tenant-not-found` unless
- * the tenant exists, as `default` always does. It checks no token, so your code must authorize its own callers.
+ * the tenant has been created, or is `default`. It checks no token, so your code must authorize its own callers.
  */
 export function openTenant(
   env: object,
@@ -35,8 +38,7 @@ export function openTenant(
     throw new TypeError('openTenant() needs its options as an object, such as { create: true }');
   for (const [name, advice] of Object.entries(refused))
     if (name in options) throw new TypeError(`openTenant() has no option "${name}"; ${advice}`);
-  // The two callbacks may be methods of a class.
-  const fields = withInherited(options, `onEvent waitUntil ${inheritedNames(options)}`);
+  const fields = checkedFields(true, 'openTenant', options, names);
   const { create, batch, once = true, ...rest } = fields;
   // `openStore` would take a missing name for `default`, and the string 'false' for true.
   const store = openStore(env, tenant ?? '', { create: create === true, batch: batch === true });

@@ -42,17 +42,24 @@ function inject(name: string, fault: Fault, hasHappened: () => boolean): () => v
   return () => void faults.delete(fault);
 }
 
-/** The next write of any client is sent, and then throws with the outcome `unknown`. `skip` writes pass first. */
+/**
+ * The next write of any client takes effect, and then throws with the outcome `unknown`. `skip` writes pass first.
+ * A write that the service refuses throws its real error, and does not count.
+ */
 export function loseNextResponse({ skip = 0 } = {}): void {
   let writes = 0;
   let isLost = false;
   const lose: Fault = (request, send) => {
-    if (request.kind === 'read' || writes++ !== skip) return undefined;
+    if (request.kind === 'read' || isLost || writes++ < skip) return undefined;
     isLost = true;
-    return send().finally(() => {
+    const drop = () => {
       request.onUnknown?.();
       const message = 'commit-timeout: loseNextResponse() has dropped the response';
       throw new QuorateError({ code: 'commit-timeout', status: 504, outcome: 'unknown', message });
+    };
+    return send().then(drop, (error) => {
+      isLost = error.outcome === 'unknown';
+      throw error;
     });
   };
   inject('loseNextResponse', lose, () => isLost);

@@ -106,6 +106,7 @@ const adminMistakes: [string, Call][] = [
   ['empty "label"', ({ tenants }) => tenants.list({ label: none }).next()],
   ['no option "dryRun"', ({ tenants }) => tenants.erase({ id: '_1' }, { dryRun: true })],
   ['no option "dryRun"', ({ tenants }) => tenants.erase({ id: '_1', dryRun: true })],
+  ['as an array', ({ tokens }) => tokens.create('a', { scope: 'read', prefixes: 'a/' as never })],
   ...[none, null, [], ['a/', '']].map((prefixes): [string, Call] => [
     'empty "prefixes"',
     ({ tokens }) => tokens.create('a', { scope: 'read', prefixes }),

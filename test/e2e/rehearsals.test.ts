@@ -25,9 +25,10 @@ it('faults work, end with their test, and fail a test in which they had no effec
   const failures = cases.flatMap(({ title, failureMessages }) =>
     failureMessages.map((message) => [title, message]),
   );
-  expect(cases).toHaveLength(11);
+  expect(cases).toHaveLength(12);
   expect(failures).toEqual([
     ['fails: no write', expect.stringContaining('loseNextResponse() had no effect')],
+    ['fails: a refused write', expect.stringContaining('loseNextResponse() had no effect')],
     ['fails: no call', expect.stringContaining('refuseNextCalls() had no effect')],
     ['fails: no refusal', expect.stringContaining('refuseNextCalls() had no effect')],
     ['fails: no election', expect.stringContaining('takeLeaderAway() had no effect')],

@@ -2,11 +2,19 @@
 /** The manual's shell recipes succeed, and fail when they must. */
 import { execFile, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { withKeys } from '../../src/backup/encryption.ts';
 import { noSavedParts, savePart } from '../../src/backup/parts.ts';
@@ -66,7 +74,11 @@ describe.skipIf(!has('jose')).each(['sh', 'zsh'].filter(has))('opening a backup 
     const directory = mkdtempSync(join(tmpdir(), 'quorate recipe '));
     onTestFinished(() => rmSync(directory, { recursive: true }));
     const FILE = join(directory, name);
-    mkdirSync(dirname(FILE));
+    // The directory is a link, and has other files with similar names.
+    mkdirSync(join(directory, 'real', 'copy'), { recursive: true });
+    symlinkSync(join(directory, 'real'), dirname(FILE));
+    for (const other of [`${FILE}.0001.bak`, `${dirname(FILE)}/copy/${basename(FILE)}.0001`])
+      writeFileSync(other, '');
     for (const [at, [path, bytes]] of (await save(key.text, parts)).entries()) {
       if (at === damaged) bytes.writeUInt8(bytes.readUInt8(bytes.length - 1) ^ 1, bytes.length - 1);
       writeFileSync(join(directory, path), bytes);

@@ -53,6 +53,11 @@ it('fails: no write', async () => {
   await db.get('a');
 });
 
+it('fails: a refused write', async () => {
+  loseNextResponse();
+  await expect(openTenant(env, 'nobody').put('a', 1)).rejects.toThrow('does not exist');
+});
+
 it('fails: no call', () => void refuseNextCalls());
 
 it('fails: no refusal', async () => {

@@ -49,7 +49,7 @@ it.each([
   { strict: false },
   { crate: true },
 ])('refuses the option %o', (options) => {
-  const message = `has no option "${Object.keys(options)}"`;
+  const message = `openTenant() has no option "${Object.keys(options)}"`;
   for (const given of [options, Object.create(options)])
     expect(() => openTenant(env, 'default', given)).toThrow(message);
 });
