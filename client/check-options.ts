@@ -47,6 +47,7 @@ export function isUsable(name: string, value: any): boolean {
     case 'keys':
     case 'previous':
     case 'purge':
+    case 'strict':
       return value === true;
     case 'cf':
     case 'limits':

@@ -61,7 +61,7 @@ export function fenceHeaders(
   const held = own['kv-fence'];
   if (held === undefined) return { ...own, 'kv-fence': encoded };
   if (encoded !== held && fence !== decodeURIComponent(held))
-    drop('kv_fence', ', because a write through a lock has that lock as its fence', isStrict);
+    drop('kv_fence', ', because the lock is the fence', isStrict);
   return own;
 }
 
@@ -83,7 +83,7 @@ export function onceOf(options: Conditions, isStrict?: boolean): Conditions['onc
 }
 
 function drop(name: StoreName, reason: string, isStrict = false): void {
-  if (isStrict) throw invalid(`"${name}" cannot be used${reason}`);
+  if (isStrict) throw invalid(`cannot use the option "${name}"${reason}`);
   warnOnce(`"${name}" is ignored${reason}`);
 }
 

@@ -1,14 +1,21 @@
 /** Options may be an instance of a class with getters, or inherit defaults. A spread would drop both. */
+import { tagOf } from './item.ts';
+
+/** The options that can be functions. A method with any other name, such as an emitter's `once`, is no option. */
+const callbacks = /token|onEvent|waitUntil|reject|schema|ttl/;
 
 /**
  * Returns `given` as a plain object, with those of `names` that it inherits. `names` is a list as in
  * option-names.ts. A plain object is returned unchanged, and so is anything that cannot be options.
  */
 export function withInherited<T>(given: T, names: string): T {
-  if (isPlain(given) || {}.toString.call(given) !== '[object Object]') return given;
+  if (isPlain(given) || tagOf(given) !== 'Object') return given;
   const copy = { ...given };
-  for (const name of names.split(/[! ]/) as (keyof T)[])
-    if (name in (given as object)) copy[name] = given[name];
+  for (const name of names.split(/[! ]/) as (keyof T & string)[]) {
+    const value = given[name];
+    if (typeof value === 'function' ? callbacks.test(name) : value || name in (given as object))
+      copy[name] = value;
+  }
   return copy;
 }
 

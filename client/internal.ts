@@ -14,7 +14,7 @@ export { invalid } from './errors.ts';
 export { isCreating, isFull } from './failures.ts';
 export { ignoringRevision } from './ignoring-revision.ts';
 export * from './index.ts';
-export { inheritedNames, withInherited } from './inherited.ts';
+export { withInherited } from './inherited.ts';
 export { inPath } from './item.ts';
 export { callsTo } from './options.ts';
 export { queryOf } from './query.ts';

@@ -283,12 +283,12 @@ export class Election implements AsyncIterable<Lock> {
   }
 
   /** `elect` returns no promise that a strict client could reject, so the election's calls check its options. */
-  private checkedOptions(): ElectOptions {
+  private check(): ElectOptions {
     return this.calls.check('elect', this.options, 'ttl signal');
   }
 
   private async *terms(signal: AbortSignal): AsyncGenerator<Lock, void, undefined> {
-    const options = this.checkedOptions();
+    const options = this.check();
     while (!signal.aborted) {
       let term: Lock;
       try {
@@ -316,7 +316,7 @@ export class Election implements AsyncIterable<Lock> {
    * const leader = await db.elect('locks/scheduler', '').leader();
    */
   async leader(options: CallOptions = {}): Promise<{ value: string; token: number } | null> {
-    this.checkedOptions();
+    this.check();
     options = this.calls.check('leader', options, 'timeout signal');
     const { held, value, token, blocked_by } = await this.calls.read<{
       held: boolean;

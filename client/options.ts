@@ -80,7 +80,8 @@ export function callsTo(
   given: ConnectOptions,
   defaults: readonly [timeout: Duration, attemptTimeout: Duration] = ['30s', '5s'],
 ): Calls {
-  const strict = Boolean(given.strict);
+  // Version 0.10.0 ignores `strict` and `once`, so a program may pass other values.
+  const strict = given.strict === true;
   const known: NamesOf<ConnectOptions, typeof names> = names;
   const options = checked({ strict, checkOptions }, 'connect', given, known);
   const { token, tenant, timeout = defaults[0], attemptTimeout = defaults[1] } = options;
@@ -102,8 +103,7 @@ export function callsTo(
     strict,
     // A promise of a token also needs the call's time limit.
     token: typeof token === 'object' ? () => token : token,
-    // A string would give all writes the same key.
-    once: Boolean(options.once),
+    once: options.once === true,
     uncached: noStore(),
     timeoutMs: msOf(timeout),
     listMs: options.timeout ? msOf(timeout) : Infinity,

@@ -10,7 +10,7 @@ import type { Settings } from './request.ts';
 /** The options in which null has a meaning. In any other, the service would take it for absent. */
 const nullable =
   /^(after|cf|cursor|signal|token|value|labels|history|quota_bytes|requests_per_second)$/;
-const booleans = /^(all_or_nothing|breaker|dryRun|force|keys|keysOnly|previous|purge|strict)$/;
+const booleans = /^(all_or_nothing|breaker|dryRun|force|keys|keysOnly|previous|purge|once)$/;
 
 /** `known` lists the options' names, with `!` after each guard (option-names.ts). */
 export function refuseMistakes(method: string, options: unknown, known: string): void {
@@ -43,7 +43,7 @@ function hasType(method: string, name: string, value: unknown): boolean {
   if (value === null || Number.isNaN(value))
     return nullable.test(name) || (name === 'ttl' && method === 'update');
   if (name === 'once' && typeof value === 'string') return method !== 'connect';
-  if (name === 'once' || booleans.test(name)) return typeof value === 'boolean';
+  if (booleans.test(name)) return typeof value === 'boolean';
   // A counter would take a number for seconds, although milliseconds are as likely.
   if (name === 'ttl') return typeof value !== 'number';
   return !value || /^(compare|then|else|value|labels)$/.test(name) || isUsable(name, value);
@@ -61,7 +61,7 @@ export function refuseInvalidDates(value: unknown, seen = new Set<unknown>()): v
   if (Object(value) !== value || ArrayBuffer.isView(value) || seen.has(value)) return;
   seen.add(value);
   if (tagOf(value) === 'Date' && Number.isNaN(Number(value)))
-    throw invalid('a Date is invalid; check its value');
+    throw invalid('cannot use an invalid Date');
   if (!Object(value).toJSON)
     for (const part of Object.values(value as object)) refuseInvalidDates(part, seen);
 }

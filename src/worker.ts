@@ -7,7 +7,7 @@
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
 import { tenantPattern, tenantRule } from './common/protocol/member.ts';
 import { tenantIdIn } from './embed/arguments.ts';
-import type { QuorateEnv, TenantById } from './embed/open-store.ts';
+import type { AnyEnv, QuorateEnv, TenantById } from './embed/open-store.ts';
 import { KV as Namespace } from './entrypoints/kv.ts';
 import { RaftNode as Member } from './entrypoints/member.ts';
 import { DiskDoor as Disk, PeerDoor as Door } from './entrypoints/node.ts';
@@ -35,7 +35,7 @@ export const DiskDoor: typeof PeerDoor = Disk;
 /** The entry point that replaces a Workers KV namespace (docs/develop/migrating-from-workers-kv.md). */
 export const KV: typeof PeerDoor = Namespace;
 
-/** A `Service<object>` also takes the `env` of a Worker without the binding `RAFT_NODE`. */
+/** A `Service<AnyEnv>` also takes the `env` of a Worker without the binding `RAFT_NODE`. */
 export interface Service<Env = QuorateEnv> {
   fetch(
     request: Request,
@@ -45,7 +45,7 @@ export interface Service<Env = QuorateEnv> {
 }
 
 /** Serves the whole HTTP API, `/v1` and `/v3`, under a path such as `/kv`. */
-export function serviceAt(prefix: string): Service<object> & Service;
+export function serviceAt(prefix: string): Service<AnyEnv> & Service;
 export function serviceAt(prefix: string): Service<object> {
   const serve = fetchHandlerAt(prefix);
   // A framework may pass further arguments, which must not become options.
@@ -83,7 +83,7 @@ export interface TenantService<Env = QuorateEnv> {
 export function tenantServiceAt(
   prefix: string,
   grant?: Grant,
-): TenantService<object> & TenantService;
+): TenantService<AnyEnv> & TenantService;
 export function tenantServiceAt(
   prefix: string,
   grant?: Grant | number,

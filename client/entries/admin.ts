@@ -258,7 +258,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
     async create(name, settings = {}, options = {}) {
       options = calls.check('tenants.create', options, callNames, repeatable);
       const names = `${settingNames} jurisdiction! adopt`;
-      const body = jsonOf(checkedFields(strict, 'tenants.create', settings, names));
+      const body = jsonOf(checkedFields(strict, 'tenants.create', asJson(settings), names));
       // The name works as an idempotency key.
       return change({ method: 'PUT', path: pathOf(name), kind: 'once', body, options });
     },
@@ -274,7 +274,7 @@ function tenantsOf(calls: Calls): ErasableTenants {
       options = calls.check('tenants.update', options, `ifRevision! ${callNames}`, ['if_match']);
       const path = pathOf(name);
       const body = jsonOf(
-        checkedFields(strict, 'tenants.update', settings, `${settingNames} state`),
+        checkedFields(strict, 'tenants.update', asJson(settings), `${settingNames} state`),
       );
       return change({ method: 'PATCH', path, kind: 'write', body, options }, options);
     },
@@ -342,6 +342,7 @@ function tokensOf(calls: Calls): Tokens {
     async create(tenant, token, options = {}) {
       options = calls.check('tokens.create', options, callNames);
       const path = pathOf(tenant);
+      token = asJson(token);
       const body = jsonOf(
         checkedFields(strict, 'tokens.create', token, 'scope name prefixes! ttl'),
       );
@@ -373,6 +374,9 @@ function segment(name: string, description: string): string {
 }
 
 /** JSON turns NaN into null, which would remove a limit. */
+/** A copy of an object would lose its `toJSON`. */
+const asJson = <T>(body: T): T => Object(body).toJSON?.('') ?? body;
+
 function jsonOf(settings: object): string {
   return JSON.stringify(settings, (name, value) => {
     if (typeof value !== 'number' || Number.isFinite(value)) return value;

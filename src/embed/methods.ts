@@ -32,10 +32,12 @@ const allOf = <Options extends object, List extends string>(
   names: NamesOf<Options, List>,
 ) => withInherited(optionsOf(method, given), names);
 
-function txnJson(given: Txn<Operation | IncrementOperation>): string {
-  const txn = withInherited(given, txnNames);
-  return requestJson(mapParts(txn, (part) => withInherited(part, partNames)));
-}
+/** A copy of an object would lose its `toJSON`. */
+const fieldsOf = <T>(given: T, names: string): T =>
+  withInherited(Object(given).toJSON?.('') ?? given, names);
+
+const txnJson = (txn: Txn<Operation | IncrementOperation>): string =>
+  requestJson(mapParts(fieldsOf(txn, txnNames), (part) => fieldsOf(part, partNames)));
 
 export function storeMethods(send: OwnStore['fetch']): Store {
   async function callJson(

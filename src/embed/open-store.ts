@@ -7,7 +7,7 @@ import { checkStoreOptions, optionsOf } from './arguments.ts';
 import { storeMethods } from './methods.ts';
 import { selectTenant } from './selection.ts';
 import { keepGoing, StoreServer } from './server.ts';
-import type { OwnStore, QuorateEnv, StoreOptions, TenantById } from './types.ts';
+import type { AnyEnv, OwnStore, QuorateEnv, StoreOptions, TenantById } from './types.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the types belong to this entry point
 export * from './types.ts';
@@ -18,7 +18,7 @@ const cacheOwner = perIsolate(() => ({}));
  * Opens a tenant's store, by its name or as `{ id }`, with the permissions of the deployment's API token.
  * Your code must authorize its own callers.
  */
-export function openStore(env: object, name?: string | TenantById, given?: StoreOptions): OwnStore;
+export function openStore(env: AnyEnv, name?: string | TenantById, given?: StoreOptions): OwnStore;
 /** The same. This signature keeps `Parameters<typeof openStore>` as it was released. */
 export function openStore(
   env: QuorateEnv,

@@ -14,7 +14,8 @@ import { RaftNodeBase } from '../node-do/raft-node.ts';
 // Older runtimes lack `tracing`, so a named import of it would fail to load.
 platform.tracing = runtime.tracing;
 // workerd fills `exports` even without this flag, but Cloudflare does not promise that.
-worker.exports = lacksFlag('enable_ctx_exports') ? undefined : runtime.exports;
+// A test's mock of the module may throw for a name that it lacks.
+if (!lacksFlag('enable_ctx_exports') && 'exports' in runtime) worker.exports = runtime.exports;
 
 export class RaftNode extends RaftNodeBase {
   /** This has no initializer, because the base class's constructor may already start the member. */

@@ -74,8 +74,11 @@ export function platformFault(error: unknown): PlatformFault {
 /** Another Durable Object class fails a member's request in these ways. No outage does. */
 const wrongClass = /does not export a fetch|returned (status 4|an invalid reply)|^SyntaxError/;
 
-/** A subclass causes these errors after its member has served the call, if it reads the reply or drops its headers. */
-export const mayFollowMember = /returned an empty reply|^SyntaxError/;
+/**
+ * A subclass causes these errors after its member has served the call, if it reads or replaces the reply. A status of 4xx
+ * is not among them: as from a proxy, it means that the call was refused.
+ */
+export const mayFollowMember = /returned an (empty|invalid) reply|^SyntaxError/;
 
 /** Returns what to change if a call has failed with `reason` because of the Worker's configuration. */
 export function setupAdvice(env: NodesEnv, reason: string): string | undefined {

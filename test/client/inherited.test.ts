@@ -1,6 +1,7 @@
 /** Options that are getters of a class, or inherited defaults, work like those of a plain object. */
 // biome-ignore-all lint/suspicious/noThenProperty: `then` is a field of a transaction
 // biome-ignore-all lint/suspicious/noExplicitAny: each call takes its options in several forms
+import { EventEmitter } from 'node:events';
 import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { quorateProvider } from '../../client/entries/openfeature.ts';
@@ -106,4 +107,55 @@ test("a released client does not send an object's other getters to the service",
   const { db } = inProcess();
   const step = asInstance({ type: 'put', key: 'k', value: 1, description: 'mine' });
   expect(await db.txn({ then: [step] })).toMatchObject({ succeeded: true });
+});
+
+describe('programs that passed their own objects to 0.10.0', () => {
+  function recorder() {
+    const sent: { url: string; init: any }[] = [];
+    const fetch = async (url: string, init: any) => {
+      sent.push({ url, init });
+      return new Response(null, { status: 403 });
+    };
+    return { sent, fetch };
+  }
+
+  test("a body's toJSON decides what is sent", async () => {
+    class Body {
+      toJSON() {
+        return { scope: 'read', prefixes: ['a/'] };
+      }
+    }
+    const service = recorder();
+    const { tenants, tokens } = connectAdmin(service);
+    const body: any = new Body();
+    await Promise.allSettled([
+      tokens.create('a', body),
+      tenants.create('a', body),
+      tenants.update('a', body),
+    ]);
+    expect(service.sent.map(({ init }) => init.body)).toEqual(Array(3).fill(JSON.stringify(body)));
+  });
+
+  test.each([new EventEmitter(), { once: 'false', strict: 'false' }])(
+    '%o turns on neither once nor strict',
+    async (options: any) => {
+      const service = recorder();
+      await connect(service, options)
+        .put('a', 1, { unknown: 1 } as any)
+        .catch(() => {});
+      expect(service.sent.map(({ init }) => init.headers['idempotency-key'])).toEqual([undefined]);
+    },
+  );
+
+  test('a method is not an option', async () => {
+    class Query {
+      prefix = 'a/';
+      start() {}
+    }
+    const service = recorder();
+    await connect(service)
+      .list(new Query() as any)
+      .catch(() => {});
+    expect(service.sent.map(({ url }) => url)).toEqual([expect.not.stringContaining('start')]);
+  });
 });

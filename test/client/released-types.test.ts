@@ -59,6 +59,11 @@ const derived: Files = {
     export const ofKeys: Compare[] = comparisons.flatMap((each) => ('key' in each ? [each] : []));
     export const ofRange = (prefix: Key) => txn({ compare: [{ prefix, target: 'version', value: 0 }] });
     export const options: RememberOptions = { ttl: (result) => (result ? '1h' : '1m') };`,
+  '0.10.0': `
+    import { openStore, type QuorateEnv, serviceAt, tenantServiceAt } from 'quorate/worker';
+    export const wrapped: typeof openStore = (env: QuorateEnv) => openStore(env);
+    export const fake: ReturnType<typeof serviceAt> = { fetch: (_, env) => new Response(env.API_TOKEN) };
+    export const tenantFake: ReturnType<typeof tenantServiceAt> = { fetch: (_, __, env) => new Response(env.API_TOKEN) };`,
   '0.8.1': `
     import { openStore } from 'quorate/worker';
     interface Env { RAFT_NODE: DurableObjectNamespace; KEEP_USAGE_DAYS: number }

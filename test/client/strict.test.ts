@@ -40,7 +40,10 @@ const mistakes: [string, Call][] = [
   ['option "once"', (db) => db.put('k', 1, { once: 0 })],
   ['empty "if_match"', (db) => db.put('k', 1, { if_match: none })],
   ['empty "idempotency_key"', (db) => db.increment('k', { idempotency_key: '' })],
-  ['"idempotency_key" cannot', (db) => db.put('k', 1, { idempotency_key: 'a', once: 'b' })],
+  [
+    'cannot use the option "idempotency_key"',
+    (db) => db.put('k', 1, { idempotency_key: 'a', once: 'b' }),
+  ],
   ['empty "kv_fence"', (db) => db.transaction((tx: any) => tx.put('k', 1), { kv_fence: none })],
   ...['by', 'min', 'max'].flatMap((name): [string, Call][] => [
     [`empty "${name}"`, (db) => db.increment('k', { [name]: none })],
@@ -78,12 +81,12 @@ const mistakes: [string, Call][] = [
   ['must be a string', (db) => db.withLock(none, () => {})],
   ['must be a string', (db) => db.acquireLock(null)],
   ['must be a string', (db) => db.elect(none, '').leader()],
-  ['Date is invalid', (db) => db.put('k', badDate)],
-  ['Date is invalid', (db) => db.put('k', { days: [badDate] })],
-  ['Date is invalid', (db) => db.put('k', { at: badDate }, { schema: v.any() })],
-  ['Date is invalid', inTxn({ ...put, value: { at: badDate } })],
-  ['Date is invalid', inTransaction((tx) => tx.put('k', [badDate]))],
-  ['Date is invalid', (db) => db.get('k', { at: badDate })],
+  ['invalid Date', (db) => db.put('k', badDate)],
+  ['invalid Date', (db) => db.put('k', { days: [badDate] })],
+  ['invalid Date', (db) => db.put('k', { at: badDate }, { schema: v.any() })],
+  ['invalid Date', inTxn({ ...put, value: { at: badDate } })],
+  ['invalid Date', inTransaction((tx) => tx.put('k', [badDate]))],
+  ['invalid Date', (db) => db.get('k', { at: badDate })],
 ];
 
 test.each(mistakes)('only a strict client refuses with %s: %s', async (text, call) => {
@@ -187,8 +190,8 @@ test('every method reports a refusal through its promise or iterator', async () 
 
 test('a strict client stores no invalid Date from update or remember', async () => {
   const { db } = inProcess({ strict: true });
-  await expect(db.update('k', () => [badDate])).rejects.toMatchObject(refusal('Date is invalid'));
-  await expect(db.remember('k', () => badDate)).rejects.toThrow('Date is invalid');
+  await expect(db.update('k', () => [badDate])).rejects.toMatchObject(refusal('invalid Date'));
+  await expect(db.remember('k', () => badDate)).rejects.toThrow('invalid Date');
   expect(await db.get('k')).toBeNull();
 });
 

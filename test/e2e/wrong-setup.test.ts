@@ -154,7 +154,8 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ['new_classes', changed('new_sqlite_classes', 'new_classes'), noSqlite],
   ['a class without fetch', boundTo('Rpc'), otherClass],
   ['a class that rejects the request', boundTo('Room'), otherClass],
-  ['a class that accepts the request', boundTo('Greeter'), otherClass],
+  // A subclass could return this after a write, so the outcome of the first three calls stays unknown.
+  ['a class that accepts the request', boundTo('Greeter'), otherClass, embedded.slice(3)],
   [
     'a script_name that is not running',
     changed('class_name = "RaftNode"', '$&\nscript_name = "absent"').replace(migrations, ''),

@@ -73,6 +73,7 @@ test.each<[string, Script]>([
 
 test.each<[string, Script]>([
   ['a subclass drops the headers of each reply', () => reply({})],
+  ['a subclass replaces each reply', failing('the member returned an invalid reply')],
   ['a subclass parses each reply', () => Promise.reject(new SyntaxError('Unexpected end'))],
   [
     "only the write's replies are invalid",

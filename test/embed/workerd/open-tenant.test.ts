@@ -54,6 +54,15 @@ it.each([
     expect(() => openTenant(env, 'default', given)).toThrow(message);
 });
 
+it("a transaction's toJSON decides what the store sends", async () => {
+  const jsonAs = (json: object) => Object.create({ toJSON: () => json });
+  const put = jsonAs({ type: 'put', key: 'built', value: '1' });
+  await openStore(env).txn(
+    jsonAs({ else: [put], compare: [{ key: 'built', target: 'version', value: 1 }] }),
+  );
+  expect(await openStore(env).get('built')).toMatchObject({ value: '1' });
+});
+
 it("the store's methods apply inherited options", async () => {
   const store = openStore(env);
   const inherited = (fields: object) => Object.create({ ...fields, description: 'not an option' });
