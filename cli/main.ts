@@ -44,7 +44,7 @@ program.hook('preSubcommand', (_, command) => {
   const isLight = !existsSync(join(import.meta.dirname, 'worker.js'));
   if (isLight && ['serve', 'bridge', 'migrate'].includes(command.name()))
     program.error(
-      `${command.name()} needs the full package quorate, but this is quorate-worker. Install quorate in another directory, and run the command there.`,
+      `${command.name()} needs the full package quorate, but this is quorate-worker. Run npm pack in a clone of Quorate, and install that file in another directory.`,
     );
 });
 program.commandsGroup('Run the service:');

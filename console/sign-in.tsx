@@ -88,7 +88,8 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
             </p>
           ) : (
             <p class="lead">
-              Enter an operator token or the deployment’s API_TOKEN. If the deployment has none yet,{' '}
+              Enter an operator token or the deployment’s API_TOKEN (QUORATE_API_TOKEN in your own
+              Worker). If the deployment has none yet,{' '}
               <a class="link" href="../docs/#/access/">
                 set API_TOKEN
               </a>{' '}

@@ -134,7 +134,10 @@ function readme(name: string, { scripts, engines, devDependencies }: Manifest): 
     .filter(([script]) => script in scripts)
     .map(([script, purpose]) => `| \`${commandOf(script)}\` | ${purpose} |`);
   const ownNode = devDependencies?.node
-    ? ' The package `node` provides one for the commands above and for `npx`, but a reinstallation needs at least Node 20.19. If your own Node is new enough, run `npm uninstall node`.'
+    ? ' The commands above and `npx` get that version from the package `node`. To install the dependencies again, your own Node must be at least 20.19. If it is new enough for the tools, run `npm uninstall node`.'
+    : '';
+  const variables = scripts.start?.includes('dev.env')
+    ? '\n\nIn development, the variables come from `dev.env`, which Git tracks. Put real secrets in `.dev.vars`, and add `--env-file .dev.vars` to the scripts `start` and `types`.'
     : '';
   return `# ${name}
 
@@ -144,7 +147,7 @@ This application runs on Cloudflare Workers, and stores its data in Quorate. Quo
 |---|---|
 ${rows.join('\n')}
 
-The tools need Node \`${engines.node}\`.${ownNode}
+The tools need Node \`${engines.node}\`.${ownNode}${variables}
 
 ## Upgrade Quorate
 
@@ -195,7 +198,9 @@ function writeProject(directory: string, template: Template): Manifest {
 const [path, templateName = 'starter', ...rest] = process.argv.slice(2);
 const template = templates.get(templateName);
 if (!path || path.startsWith('-') || !template || rest.length > 0)
-  fail(`Usage: npm run create -- DIRECTORY [${[...templates.keys()].join(' | ')}]`);
+  fail(
+    `${template ? '' : `Unknown template: ${templateName}\n`}Usage: npm run create -- DIRECTORY [${[...templates.keys()].join(' | ')}]`,
+  );
 const directory = resolve(process.env.INIT_CWD ?? '', path);
 // Cloudflare limits the name of a Worker with previews to 54 characters.
 if (!/^[a-z0-9]([a-z0-9-]{0,52}[a-z0-9])?$/.test(basename(directory)))

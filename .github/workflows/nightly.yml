@@ -17,7 +17,19 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, programs, languages, frameworks, releases, workerd, simulations, year, mutants, seeds]
+        part:
+          [
+            tests,
+            programs,
+            languages,
+            frameworks,
+            releases,
+            workerd,
+            simulations,
+            year,
+            mutants,
+            seeds,
+          ]
     steps:
       - uses: actions/checkout@v6
         with:

@@ -203,7 +203,9 @@ export function reportStatus(status: Admin['backupStatus'] | null): void {
   if (status?.key_id) console.error(`New backups are encrypted with the key ${status.key_id}.`);
   for (const warning of status?.warnings ?? []) warn(warning);
   if (status?.scheduled === false)
-    warn('Scheduled backups are off. To turn them on, set BACKUP_EVERY on every server.');
+    warn(
+      'Scheduled backups are off. To turn them on, set BACKUP_EVERY on every server, or QUORATE_BACKUP_EVERY in your own Worker.',
+    );
   if (status?.started_empty)
     warn(
       'This deployment started empty. To restore these backups, run `quorate tenants restore --all`.',

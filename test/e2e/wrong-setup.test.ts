@@ -46,6 +46,9 @@ const watched = async (env, ctx, path, message) => {
   socket.close();
 };
 const calls = {
+  noEnv: () => openTenant(undefined, 'default').increment('visits'),
+  ctxAsEnv: (env, ctx) => openTenant(ctx, 'default').increment('visits'),
+  honoAsEnv: (env) => openTenant({ env }, 'default').increment('visits'),
   default: (env) => connect(openStore(env)).increment('visits'),
   once: (env) => openTenant(env, 'default').increment('visits'),
   onceInTenant: (env) => openTenant(env, 'shop', { create: true }).put('a', 1),
@@ -140,6 +143,12 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
       .replace('RAFT_NODE', 'STORE')
       .replace('[vars]', 'compatibility_flags = ["enable_ctx_exports"]\n[vars]'),
     works,
+  ],
+  [
+    'no binding, and a wrong env',
+    jsonc,
+    /^not-applied misconfigured.*c\.env/,
+    ['noEnv', 'ctxAsEnv', 'honoAsEnv'],
   ],
   ['no binding, and no migration', jsonc.replace(/"migrations": \[.*/, ''), noSqlite],
   ['no binding, and new_classes', jsonc.replace('new_sqlite_classes', 'new_classes'), noSqlite],

@@ -83,8 +83,8 @@ function AllBackups({
         {status?.scheduled === false ? (
           <>
             Scheduled backups are off. To turn them on, set <code>BACKUP_EVERY</code> and{' '}
-            <code>BACKUP_TO</code>, or bind an R2 bucket as <code>BACKUPS</code>. If your Worker
-            sets <code>QUORATE_PREFIXED_ONLY</code>, put <code>QUORATE_</code> before each name.
+            <code>BACKUP_TO</code>, or bind an R2 bucket as <code>BACKUPS</code>. In your own
+            Worker, put <code>QUORATE_</code> before each name.
           </>
         ) : (
           'Idle tenants are skipped, so an old backup of an idle tenant is still up to date.'

@@ -9,8 +9,9 @@ export const sqliteAdvice =
   'RaftNode needs SQLite: list it under new_sqlite_classes in migrations, or give it the storage "sqlite" in exports';
 const flagAdvice =
   'add enable_ctx_exports to compatibility_flags, or bind the class RaftNode with the name RAFT_NODE';
-/** The messages that `ownNodes` throws. */
-export const namespaceAdvice = [exportAdvice, sqliteAdvice, flagAdvice];
+const envAdvice = "pass the Worker's env to Quorate. In Hono, that is c.env";
+/** The messages that `ownNodes` and `noNodes` throw. */
+export const namespaceAdvice = [exportAdvice, sqliteAdvice, flagAdvice, envAdvice];
 
 /** The CLI also loads this module, and lacks the runtime's types. */
 interface Nodes {
@@ -33,3 +34,10 @@ export const ownNodes: Nodes = {
   get: (id, options) => ownExport().get(id, options),
   jurisdiction: (name) => ownExport().jurisdiction(name),
 };
+
+function refuseEnv(): never {
+  throw new Error(envAdvice);
+}
+
+/** For an argument that cannot be the Worker's env. With `ownNodes`, it would work, but without any setting. */
+export const noNodes: Nodes = { idFromName: refuseEnv, get: refuseEnv, jurisdiction: refuseEnv };

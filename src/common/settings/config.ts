@@ -4,7 +4,7 @@
  */
 
 import { perIsolate } from '../runtime/isolate.ts';
-import { ownNodes, worker } from '../runtime/own-export.ts';
+import { noNodes, ownNodes, worker } from '../runtime/own-export.ts';
 import { ignoredNames } from './ignored-names.ts';
 import { type Setting, settings } from './settings.ts';
 import { trimmed } from './trim-settings.ts';
@@ -250,6 +250,13 @@ function warnOfIgnoredNames(env: Env): void {
     warnOnce(`${name} is ignored because ${cause}; rename it to ${prefix}${name}`);
 }
 
+/** Recognizes what a caller may pass by mistake: nothing, the request, `ctx`, or an object that has the env. */
+const isNoEnv = (env: Env) =>
+  env === noEnv ||
+  env instanceof Request ||
+  typeof givenIn(env, 'waitUntil') === 'function' ||
+  typeof givenIn(env, 'env') === 'object';
+
 /** Found by their values, because an application may change its env, or copy it for each request. */
 const recentEnvs = perIsolate((): { given: [string, unknown][]; own: Env }[] => []);
 
@@ -264,6 +271,7 @@ export function ownEnv<Own extends object>(env: Own = noEnv as Own): Own {
     const value = valueIn(env as Env, name);
     if (value !== undefined) given.push([name, value]);
   }
+  if (!givenIn(env as Env, 'RAFT_NODE') && isNoEnv(env as Env)) given.push(['RAFT_NODE', noNodes]);
   const isSame = ([name, value]: [string, unknown], at: number) =>
     name === given[at]?.[0] && value === given[at][1];
   const recent = recentEnvs();
