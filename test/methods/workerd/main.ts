@@ -1,4 +1,4 @@
-/** `npm run test:workerd` runs tests on another version of workerd (docs/contribute/testing.md). */
+/** `npm run test:workerd` runs tests on another version of workerd (test/README.md). */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
