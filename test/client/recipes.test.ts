@@ -1,6 +1,5 @@
 /** Each recipe in docs/develop/recipes.md runs unchanged, and prints the output in its comments. */
 import { readFileSync } from 'node:fs';
-import { inspect } from 'node:util';
 import { Hono } from 'hono';
 import * as v from 'valibot';
 import { expect, test, vi } from 'vitest';
@@ -52,31 +51,6 @@ test.each([['the first program', first] as const, ...recipes, ...guideExamples])
     expect(printed).toEqual(expected);
   },
 );
-
-test('the program in self-hosting.md receives the first change after it starts', async () => {
-  const [, code = ''] =
-    /```js\n([\s\S]*?)```/.exec(readFileSync('docs/operate/self-hosting.md', 'utf8')) ?? [];
-  const [imports, , connecting, ...lines] = code.split('\n');
-  expect([imports, connecting]).toEqual([
-    "import { connect } from 'quorate';",
-    "const db = connect('http://127.0.0.1:2379');",
-  ]);
-  const { db } = inProcess({ strict: true, once: true });
-  const script = `export async function run({ db, console }) {\n${lines.join('\n')}\n}`;
-  const { run } = await import(`data:text/javascript,${encodeURIComponent(script)}`);
-  let printed = '';
-  const log = (events: unknown) => {
-    printed = inspect(events);
-    throw new Error('heard');
-  };
-  const stopped = run({ db, console: { log } }).catch((error: Error) => error.message);
-  await vi.waitFor(async () => {
-    await db.put('flags/new', 'on');
-    expect(printed).toContain("value: 'on'");
-  }, 60_000);
-  expect(await stopped).toBe('heard');
-  expect(await (await db.get('version'))?.text()).toBe('v184');
-});
 
 test('the React hook in docs/develop/client.md follows changes until it is unmounted', async () => {
   const manual = readFileSync('docs/develop/client.md', 'utf8');

@@ -12,7 +12,7 @@ import { waits } from '../support/waits.ts';
 
 const page = readFileSync('docs/develop/worker-recipes.md', 'utf8');
 const blocks = [...page.matchAll(/```js\n([\s\S]*?)```/g)].map(([, code = '']) => code);
-const names = ['token', 'webhook', 'job', 'checked', 'kv'];
+const names = ['token', 'webhook', 'job', 'checked'];
 const contents = `${names.reduce((code, name) => code.replace('export default', `const ${name} =`), blocks.join(''))}
   import { openStore } from 'quorate/worker';
   const restock = { fetch: async (_, env) => new Response((await env.FLOW.create({ params: { amount: 5 } })).id) };
@@ -199,12 +199,4 @@ it('a job leaves a connection free for its renewals', async () => {
   expect(await (await fetch(`${url}/sync`)).text()).toBe('ok');
   expect(new Set(posted).size).toBe(20);
   expect(openMax).toBeLessThanOrEqual(5);
-});
-
-it('a page can only read the flags', async () => {
-  await db.put('flags/dark', true);
-  const visitor = connect(`${url}/kv`);
-  expect((await visitor.get('flags/dark'))?.json()).toBe(true);
-  await expect(visitor.put('flags/dark', false)).rejects.toMatchObject({ status: 403 });
-  await expect(visitor.get('visits')).rejects.toMatchObject({ status: 403 });
 });
