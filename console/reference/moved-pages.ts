@@ -139,6 +139,7 @@ export const movedPages: Readonly<Record<string, string>> = {
   'measurements#costs': 'costs#how-the-costs-are-measured',
   'measurements#disaster-recovery': 'disaster-recovery#data-loss-and-recovery-time',
   'measurements#idle-control-planes': 'kubernetes#cost-of-an-idle-control-plane',
+  'measurements#import-and-export': 'cli#import-and-export',
   'measurements#sockets-between-members': 'self-hosting#capacity',
   'measurements#the-cost-of-reads': 'costs#how-the-costs-are-measured',
   'metrics#configure-prometheus': 'metrics#monitor-a-cluster',
