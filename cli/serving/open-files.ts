@@ -11,10 +11,10 @@ import { diskPaths } from '../../src/common/cluster/disk.ts';
 import {
   type FilesReport,
   filesPerConnection,
-  NoFiles,
   reportedFilesMax,
   spareShare,
 } from '../../src/common/cluster/spare-files.ts';
+import { NoFiles } from '../../src/common/protocol/not-sent.ts';
 import { dateMs } from '../../src/common/runtime/clock.ts';
 import { logThrottle } from '../../src/common/util/log-throttle.ts';
 import { sendToWorker } from './disk-space.ts';

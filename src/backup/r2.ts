@@ -1,5 +1,5 @@
 /** Files in an R2 bucket that is bound to the Worker. */
-import { NotSent } from '../common/cluster/nodes.ts';
+import { NotSent } from '../common/protocol/not-sent.ts';
 import { type File, type Files, type ListLimit, reasonOf, StorageError } from './files.ts';
 import { readWithRetries, withRetries } from './retry.ts';
 

@@ -3,7 +3,7 @@
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { md5 } from '@noble/hashes/legacy.js';
 import { AwsClient } from 'aws4fetch';
-import { NotSent } from '../common/cluster/nodes.ts';
+import { NotSent } from '../common/protocol/not-sent.ts';
 import { spelled } from '../common/settings/variable-names.ts';
 import { type File, type Files, type ListLimit, reasonOf, StorageError } from './files.ts';
 import { readWithRetries, withRetries } from './retry.ts';

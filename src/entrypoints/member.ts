@@ -1,15 +1,17 @@
-/** The Durable Object of one member, as it is deployed. It joins the host and the control plane. */
+/** The Durable Object of one member, as it is deployed. It joins the host, its hosting and the control plane. */
 
 import * as runtime from 'cloudflare:workers';
 import { type FoundingVerdict, parseMemberName, type TenantId } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
 import { worker } from '../common/runtime/own-export.ts';
-import { lacksFlag } from '../common/settings/config.ts';
+import { isSelfHosted, lacksFlag } from '../common/settings/config.ts';
 import { platform } from '../common/tracing/spans.ts';
 import type { ControlEnv } from '../control/env.ts';
 import { MemberControl } from '../control/member-control.ts';
-import { RaftNodeBase } from '../node-do/raft-node.ts';
+import { RaftNodeBase, type RaftNodeEnv } from '../node-do/raft-node.ts';
+import { cloudflareHosting } from '../node-do/slot/hosting.ts';
+import { nodeHosting } from '../self-hosted/member/hosting.ts';
 
 // Older runtimes lack `tracing`, so a named import of it would fail to load.
 platform.tracing = runtime.tracing;
@@ -20,6 +22,12 @@ if (!lacksFlag('enable_ctx_exports') && 'exports' in runtime) worker.exports = r
 export class RaftNode extends RaftNodeBase {
   /** This has no initializer, because the base class's constructor may already start the member. */
   declare private createdControl: MemberControl | undefined;
+
+  constructor(ctx: DurableObjectState, env: RaftNodeEnv) {
+    super(ctx, env, (member) =>
+      isSelfHosted(member.env) ? nodeHosting(member) : cloudflareHosting(member),
+    );
+  }
 
   private memberControl(): MemberControl {
     this.createdControl ??= new MemberControl({

@@ -7,7 +7,7 @@
  */
 
 import { joinedNodes, nodeList, nodeOf, slotsHere } from '../common/cluster/node-list.ts';
-import { pingTimeoutMs } from '../common/cluster/nodes.ts';
+import { pingTimeoutMs } from '../common/protocol/limits.ts';
 import type { TenantId } from '../common/protocol/member.ts';
 import { sleep, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';

@@ -10,15 +10,16 @@ import {
   nodeOf,
   slotsHere,
 } from '../common/cluster/node-list.ts';
-import { isSilent, NotSent, otherNode, pingTimeoutMs, probeNode } from '../common/cluster/nodes.ts';
+import { isSilent, otherNode, probeNode } from '../common/cluster/nodes.ts';
 import {
   filesPerConnection,
-  NoFiles,
   reportedFilesMax,
   spareFiles,
   spareShare,
 } from '../common/cluster/spare-files.ts';
+import { pingTimeoutMs } from '../common/protocol/limits.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { NoFiles, NotSent } from '../common/protocol/not-sent.ts';
 import { jitteredBackoffMs, sleep, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
 import type { MemberStub } from '../common/runtime/stubs.ts';

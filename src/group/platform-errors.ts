@@ -5,8 +5,8 @@
  * else means "maybe".
  */
 import { nodeList } from '../common/cluster/node-list.ts';
-import { type NodesEnv, NotSent } from '../common/cluster/nodes.ts';
-import { NoFiles } from '../common/cluster/spare-files.ts';
+import type { NodesEnv } from '../common/cluster/nodes.ts';
+import { NoFiles, NotSent } from '../common/protocol/not-sent.ts';
 import * as own from '../common/runtime/own-export.ts';
 
 export interface PlatformFault {

@@ -8,9 +8,9 @@
 
 import { isDiskFull, measurePath } from '../common/cluster/disk.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
-import { pingTimeoutMs } from '../common/cluster/nodes.ts';
 import type { Server } from '../common/gen/member_pb.js';
 import type { EtcdErrorName } from '../common/protocol/errors.ts';
+import { pingTimeoutMs } from '../common/protocol/limits.ts';
 import { memberPaths } from '../common/protocol/member.ts';
 import { mayBeOutdated } from '../common/protocol/outdated-refusals.ts';
 import { rateBucketOf } from '../common/protocol/rate-buckets.ts';

@@ -4,11 +4,11 @@
  * messages.
  */
 
-import type { MemberGauges } from '../common/cluster/local-members.ts';
 import type { LocationHint } from '../common/placement/location-hints.ts';
 import { protocolVersion } from '../common/protocol/limits.ts';
 import type { FoundingVerdict } from '../common/protocol/member.ts';
 import type { ConversionError } from '../common/reports/conversion.ts';
+import type { MemberGauges } from '../common/reports/gauges.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
 import type { Span } from '../common/tracing/spans.ts';
@@ -16,7 +16,6 @@ import { currentRulesVersion } from '../kv/common/rules-versions.ts';
 import type { Sql } from '../kv/common/sql.ts';
 import type { Configuration } from '../raft/types.ts';
 import type { Link } from './network/link.ts';
-import type { ReturnCheck } from './network/return-check.ts';
 import type { MemberSettings } from './settings.ts';
 
 /** No member is optional, so that a simulator cannot leave out what production does. */
@@ -27,6 +26,7 @@ export interface Platform extends Clock, Storage, Network, Reports, Founding {
   /** The slots whose voters should lead, in order of preference. */
   readonly preferredSlots: readonly number[];
   readonly settings: MemberSettings;
+  load(): NodeLoad;
   /** Uniform in [0, 1). */
   random(): number;
   /** 16 random hex digits. */
@@ -158,6 +158,26 @@ export interface Founding {
   /** Whether the slot's node has left the cluster. */
   isOnRemovedNode(slot: number): boolean;
   readonly returnCheck: ReturnCheck;
+}
+
+/** The state of the check that a member runs once after its node has started (slot/given-up.ts). */
+export interface ReturnCheck {
+  /** In a cluster of nodes, this is true from the node's start until `complete`. */
+  isDue(): boolean;
+  complete(): void;
+  /** Whether the node of that slot is known not to respond. */
+  isSilent(slot: number): boolean;
+  recordQuery(slot: number, hasResponded: boolean): void;
+}
+
+/** The load of the thread that a member shares with others. On Cloudflare, it never counts as busy. */
+export interface NodeLoad {
+  readonly isBusy: boolean;
+  /** Whether other work is delaying the member's timers. */
+  readonly hasBacklog: boolean;
+  /** Delays a commit that nothing waits for, until the load falls, `activity` stops changing or it `isUrgent`. */
+  postpone(clock: Clock, activity: () => number, isUrgent?: () => boolean): Promise<void>;
+  recordCommit(ms: number): void;
 }
 
 /** The database file of a member on a self-hosted node. */

@@ -1,8 +1,8 @@
 /** Which members a node wakes when it is short of files. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { databaseRoom } from '../../src/common/cluster/database-room.ts';
-import { NoFiles } from '../../src/common/cluster/spare-files.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
+import { NoFiles } from '../../src/common/protocol/not-sent.ts';
 import { stubOf } from '../../src/common/runtime/stubs.ts';
 import { beginIsolate } from '../support/isolate.ts';
 

@@ -3,8 +3,8 @@
  * first call beyond them (Cluster.countCall).
  */
 import { afterEach, expect, test } from 'vitest';
-import { NotSent } from '../../src/common/cluster/nodes.ts';
 import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
+import { NotSent } from '../../src/common/protocol/not-sent.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { limited } from '../../src/common/runtime/subrequests.ts';
 import { readRow } from '../../src/control/registry.ts';

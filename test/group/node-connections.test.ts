@@ -1,7 +1,8 @@
 /** How many connections a router opens to a node that is short of files. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { NoFiles, recordSpareFiles, spareFiles } from '../../src/common/cluster/spare-files.ts';
+import { recordSpareFiles, spareFiles } from '../../src/common/cluster/spare-files.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
+import { NoFiles } from '../../src/common/protocol/not-sent.ts';
 import { isCutOff } from '../../src/group/cut-off.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { groupOf } from '../../src/group/group.ts';

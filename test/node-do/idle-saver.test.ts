@@ -14,7 +14,8 @@ function start() {
   const platform = {
     now: () => Date.now(),
     yieldTurn: (ms = 0) => new Promise((resolve) => setTimeout(resolve, ms)),
-  } as Platform;
+    load: nodeLoad,
+  } as unknown as Platform;
   const member = {
     core: { lastIndex: 0 },
     machine: { unsaved: 0 },

@@ -1,5 +1,4 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { nodeLoad } from '../../src/common/cluster/node-load.ts';
 import { Timers } from '../../src/node-do/member/timers.ts';
 import { runOnCloudflareClock } from '../sim/cloudflare-clock.ts';
 
@@ -97,13 +96,12 @@ it.each(['timer', 'refresh'])('tells stopped timers from a stall, by a late %s',
 
 it("does not mistake its node's backlog for stopped timers", () => {
   vi.useFakeTimers();
-  const hasBacklog = vi.spyOn(nodeLoad(), 'hasBacklog', 'get').mockReturnValue(true);
+  const hasBacklog = vi.fn(() => true);
   onTestFinished(() => {
-    hasBacklog.mockRestore();
     vi.useRealTimers();
   });
   let now = 0;
-  const timers = new Timers({ now: () => now, onTimer() {}, awaitIo: null });
+  const timers = new Timers({ now: () => now, onTimer() {}, awaitIo: null, hasBacklog });
   const requestAfter = (ms: number) => {
     now += ms;
     return timers.haveStopped();

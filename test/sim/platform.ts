@@ -1,4 +1,5 @@
 /** A simulated member uses these defaults for everything that its simulator does not model. */
+import { nodeLoad } from '../../src/common/cluster/node-load.ts';
 import { foundingSlots } from '../../src/common/protocol/limits.ts';
 import type { Founding, Platform, Reports } from '../../src/node-do/platform.ts';
 
@@ -28,10 +29,11 @@ export const noReports: Reports = {
   registerGauges: () => null,
 };
 
-/** Nobody sets the clock, and it is always up to date. */
+/** Nobody sets the clock, and it is always up to date. Only a simulated router's gate measures load. */
 export const exactClock = {
   clockSetAt: null,
   hasOwnClock: false,
   isClockWrong: null,
   refreshClock: () => null,
+  load: nodeLoad,
 } satisfies Partial<Platform>;

@@ -17,7 +17,7 @@ import {
   certificateHeaderValue,
   hasUnits,
 } from '../../../src/common/auth/client-certificate.ts';
-import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
+import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
 import { type Connection, describeConnection } from '../common/call-context.ts';
 import { closeGracefully } from './early-response.ts';
 import { type ClassifiedRequest, classify, refusalOf } from './full-node.ts';

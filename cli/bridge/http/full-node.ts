@@ -1,8 +1,8 @@
 /** Decides which HTTP requests a node still serves when it is short of open files, and builds the refusal. */
 import type { IncomingHttpHeaders } from 'node:http';
 import { Readable } from 'node:stream';
-import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
 import { etcdErrors } from '../../../src/common/protocol/errors.ts';
+import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
 import { preferenceIn } from '../../../src/common/wire/prefer.ts';
 import type { FileUse } from '../../serving/open-files.ts';
 

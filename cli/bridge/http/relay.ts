@@ -13,7 +13,7 @@ import {
 import { constants, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
 import type { NetConnectOpts, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
+import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
 import { hostOf } from '../../serving/host.ts';
 import { admittedBy, type FileUse, unlimitedFiles } from '../../serving/open-files.ts';
 import { type Connection, connectionOf } from '../common/call-context.ts';

@@ -2,33 +2,12 @@
  * The latest counters and gauges of the members on a self-hosted node. They share one isolate with the router,
  * so a scrape can read these values without waking a member. The values outlive a member's hibernation.
  */
+
 import type { MemberTotals, TenantId } from '../protocol/member.ts';
+import type { MemberGauges } from '../reports/gauges.ts';
 
 /** The Worker requests this path from `quorate serve`, for the metrics of the node's processes. */
 export const processMetricsPath = '/metrics';
-
-/** A member updates these after each turn (node-do/upkeep/gauges.ts). */
-export interface MemberGauges {
-  /** The tenant's name. Null while the tenant is being created, and after it was deleted. */
-  name: string | null;
-  /** The member was removed, or is damaged. */
-  hasStopped: boolean;
-  isLeader: boolean;
-  /** The member is searching for a leader. */
-  isLeaderless: boolean;
-  revision: number;
-  /** The size that the quota applies to. Null until it is first measured. */
-  sizeBytes: number | null;
-  /** The part of the size that a nearly full tenant frees by itself when a write needs it. */
-  reclaimableBytes: number;
-  quotaBytes: number;
-  /** How long recent commits took. Null until one is measured. */
-  commitSeconds: number | null;
-  /** The last round trip on the slowest link, or 0 if no link is slow. */
-  slowLinkSeconds: number;
-  /** etcd's names: NOSPACE, CORRUPT. */
-  alarms: readonly string[];
-}
 
 /** The counters of one instance of a member, which start at 0. */
 interface InstanceCounters {

@@ -3,7 +3,9 @@
  * several nodes (node-list.ts). Each call arrives at the other node's PeerDoor entry point.
  */
 
+import { pingTimeoutMs } from '../protocol/limits.ts';
 import type { MemberName, TenantId } from '../protocol/member.ts';
+import { NotSent } from '../protocol/not-sent.ts';
 import { dateMs } from '../runtime/clock.ts';
 import { perIsolate } from '../runtime/isolate.ts';
 import { configOf } from '../settings/config.ts';
@@ -85,11 +87,6 @@ export const misdirectedStatus = 421;
 /** The status of a successful ping. */
 export const pingStatus = 204;
 
-/** The request has certainly not reached the member, which may be gone. */
-export class NotSent extends Error {
-  override readonly name = 'NotSent';
-}
-
 /** Another node of the cluster. */
 export interface OtherNode {
   readonly env: NodesEnv;
@@ -129,8 +126,6 @@ function serviceOf(env: NodesEnv, number: number, url: string): Pick<Fetcher, 'f
 const respondedAt = perIsolate(() => new Map<number, number>());
 /** A write that begins more than this long after a node has died has a known outcome. */
 const reachableForMs = 100;
-/** A node that takes longer to respond counts as unreachable. */
-export const pingTimeoutMs = 1_000;
 const clientUrls = perIsolate(() => new Map<number, string>());
 const fullNodes = perIsolate(() => new Set<number>());
 

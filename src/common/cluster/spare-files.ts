@@ -33,10 +33,3 @@ export function recordSpareFiles(node: number, header: string | null): void {
   if (header === null) spareFiles().reports.delete(node);
   else spareFiles().reports.set(node, { files: Number(header) || 0, atMs: steadyMs() });
 }
-
-/** Nothing was sent, because a connection or a database would have used up a node's open files. */
-export class NoFiles extends Error {
-  constructor() {
-    super('a node is near its limit on open files; retry later, or raise that limit');
-  }
-}

@@ -150,3 +150,6 @@ export const usageDaysMax = 400;
 
 /** A dry run that starts from this cursor accepts opaque ones, which are faster. Versions up to 0.8.1 read it as 0. */
 export const fastPlanCursor = '00';
+
+/** A node that takes longer to respond to a ping, or to a similar query, counts as unreachable. */
+export const pingTimeoutMs = 1_000;

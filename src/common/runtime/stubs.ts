@@ -10,22 +10,26 @@ import { nodeLoad } from '../cluster/node-load.ts';
 import {
   misdirectedStatus,
   type NodesEnv,
-  NotSent,
   nodeHeaders,
   otherNode,
   probeNode,
   recordResponse,
 } from '../cluster/nodes.ts';
-import { NoFiles, recordSpareFiles } from '../cluster/spare-files.ts';
+import { recordSpareFiles } from '../cluster/spare-files.ts';
 import { namespaceFor } from '../placement/jurisdiction.ts';
 import { type LocationHint, locationOptions } from '../placement/location-hints.ts';
 import { foundingSlots } from '../protocol/limits.ts';
 import { isDefaultId, memberName, systemTenant, type TenantId } from '../protocol/member.ts';
-import { configOf } from '../settings/config.ts';
+import { NoFiles, NotSent } from '../protocol/not-sent.ts';
+import { configOf, type ServerVariables } from '../settings/config.ts';
 import { RecentMap } from '../util/recent-map.ts';
 import { dateMs, steadyMs } from './clock.ts';
 import { perIsolate } from './isolate.ts';
 import type { ReusedStubs } from './reused-stubs.ts';
+
+export interface ObjectsEnv extends ServerVariables {
+  readonly RAFT_NODE: DurableObjectNamespace;
+}
 
 export type MemberStub = Pick<DurableObjectStub, 'fetch'>;
 

@@ -6,8 +6,8 @@
  * Either way, no single target can take the last connection.
  */
 
-import { NotSent } from '../../common/cluster/nodes.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
+import { NotSent } from '../../common/protocol/not-sent.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import {
   backgroundDepthMax,

@@ -7,10 +7,9 @@
  *
  * A busy node does both only after a few seconds without a write, because each costs a sync.
  */
-import { nodeLoad } from '../../common/cluster/node-load.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { LocalMember } from '../local-member.ts';
-import type { Clock } from '../platform.ts';
+import type { Clock, Platform } from '../platform.ts';
 import type { MemberStorage } from '../storage/member-storage.ts';
 
 /** Applying a change takes a tenth of a millisecond if its page has to be read. */
@@ -46,7 +45,7 @@ type Storage = Pick<MemberStorage, 'lacksCommitNote' | 'saveForIdle' | 'saveComm
 type Member = Pick<LocalMember, 'core' | 'isStopped' | 'machine' | 'refusal'>;
 
 export class IdleSaver {
-  private readonly platform: Clock;
+  private readonly platform: Clock & Pick<Platform, 'load'>;
   private readonly member: Member;
   private readonly storage: Storage;
   private readonly attempt: (write: () => void) => void;
@@ -57,7 +56,7 @@ export class IdleSaver {
   private readonly startupIndex: LogIndex;
 
   constructor(
-    platform: Clock,
+    platform: Clock & Pick<Platform, 'load'>,
     member: Member,
     storage: Storage,
     attempt: (write: () => void) => void,
@@ -80,8 +79,8 @@ export class IdleSaver {
     const { lastIndex } = this.member.core;
     this.isWaiting = true;
     // This turn's responses are sent first, because they would otherwise wait for the rows.
-    const pause = nodeLoad().isBusy
-      ? nodeLoad().postpone(this.platform, () => this.member.core.lastIndex)
+    const pause = this.platform.load().isBusy
+      ? this.platform.load().postpone(this.platform, () => this.member.core.lastIndex)
       : this.platform.yieldTurn(isBusy ? quietMs : 0);
     pause
       .then(() => {

@@ -7,7 +7,6 @@
  * long past. So such a chain is interrupted at intervals by I/O, which lets the clock catch up.
  */
 
-import { nodeLoad } from '../../common/cluster/node-load.ts';
 import { sleep } from '../../common/runtime/clock.ts';
 
 export interface TimerHost {
@@ -19,6 +18,8 @@ export interface TimerHost {
    * another would fire at once, so each of them waits for I/O then.
    */
   needsExactTimers?(): boolean;
+  /** Whether other work is delaying the timers, which then only seem to have stopped. */
+  hasBacklog?(): boolean;
   /** Waits for I/O. Null if the clock advances without it. */
   readonly awaitIo: (() => Promise<void>) | null;
 }
@@ -104,7 +105,7 @@ export class Timers {
     const now = this.host.now();
     const { probe } = this;
     const dueAt = this.catchingUp ? this.catchUpAt : this.timer === null ? now : this.timerAt;
-    if (probe && now - probe.seenAt >= 1_000 && !nodeLoad().hasBacklog)
+    if (probe && now - probe.seenAt >= 1_000 && !this.host.hasBacklog?.())
       this.probe = { seenAt: now, events: probe.events + 1 };
     if (!probe && now - dueAt > suspectMs) {
       this.probe = { seenAt: now, events: 0 };

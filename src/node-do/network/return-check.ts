@@ -8,15 +8,7 @@ import { isSilent, type NodesEnv, recordSilence } from '../../common/cluster/nod
 import { memberName, type TenantId } from '../../common/protocol/member.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
 import { configOf } from '../../common/settings/config.ts';
-
-export interface ReturnCheck {
-  /** In a cluster of nodes, this is true from the node's start until `complete`. */
-  isDue(): boolean;
-  complete(): void;
-  /** Whether the node of that slot is known not to respond. */
-  isSilent(slot: number): boolean;
-  recordQuery(slot: number, hasResponded: boolean): void;
-}
+import type { ReturnCheck } from '../platform.ts';
 
 const checkedSlots = perIsolate(() => new Set<string>());
 

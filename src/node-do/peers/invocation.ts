@@ -10,7 +10,7 @@
  * cause one. The thresholds leave room for the calls that the called member makes, for the Workers
  * in front of the router, and for an alarm that is late.
  */
-import { NotSent } from '../../common/cluster/nodes.ts';
+import { NotSent } from '../../common/protocol/not-sent.ts';
 import {
   backgroundDepthMax,
   type SubrequestKind,

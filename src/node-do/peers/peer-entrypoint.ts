@@ -21,7 +21,6 @@ import {
   memberUrl,
   misdirectedStatus,
   type NodesEnv,
-  NotSent,
   nodeHeaders,
   pingStatus,
   rebuildPaths,
@@ -31,6 +30,7 @@ import {
 } from '../../common/cluster/nodes.ts';
 import { reportedFilesMax, spareFiles } from '../../common/cluster/spare-files.ts';
 import { parseMemberName, type TenantId } from '../../common/protocol/member.ts';
+import { NotSent } from '../../common/protocol/not-sent.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
 import { configOf, ownEnv } from '../../common/settings/config.ts';

@@ -3,12 +3,12 @@
  * new group lacks, so it keeps its data like a damaged member, and version 0.5.0 leaves it stopped too.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { pingTimeoutMs } from '../../common/cluster/nodes.ts';
 import {
   BirthQuestionSchema,
   type Succession,
   SuccessionSchema,
 } from '../../common/gen/peer_pb.js';
+import { pingTimeoutMs } from '../../common/protocol/limits.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import { fromWireConfiguration } from '../codec.ts';
 import { slotOf } from '../ids.ts';

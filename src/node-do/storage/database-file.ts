@@ -28,7 +28,7 @@ export class LocalDatabaseFile implements NodeDisk {
   private isDue = false;
   private saving = Promise.resolve();
 
-  /** Returns null on Cloudflare. `describe` returns the note for the slot's current state. */
+  /** Returns null without the bindings of `quorate serve`. `describe` returns the note for the slot's current state. */
   static of(
     ctx: DurableObjectState,
     { NOTES, DATA_FILES }: ListEnv,

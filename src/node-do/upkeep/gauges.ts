@@ -1,8 +1,8 @@
 /** Keeps a member's gauges current, so that a scrape of its node need not wake it (common/cluster/local-members.ts). */
 
-import type { MemberGauges } from '../../common/cluster/local-members.ts';
 import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import { systemTenant, tenantPattern } from '../../common/protocol/member.ts';
+import type { MemberGauges } from '../../common/reports/gauges.ts';
 import type { Component } from '../component.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Peers } from '../peers/peers.ts';

@@ -13,7 +13,6 @@
  * A row for each instance would add a quarter to the cost of a sparse read. So a tenant that nobody
  * has registered counts only a random sample of such instances, and reports them less often.
  */
-import { nodeLoad } from '../../common/cluster/node-load.ts';
 import { systemTenant } from '../../common/protocol/member.ts';
 import type { CountedDay, CountedUse } from '../../common/reports/usage.ts';
 import { dayMs } from '../../common/util/parse-time.ts';
@@ -164,8 +163,8 @@ export class Meter {
     const { platform, member } = this;
     const isUrgent = () =>
       platform.now() - this.savedAt >= savedWithinMs || this.isClosing || this.hasLostLeadership;
-    if (!nodeLoad().isBusy || isUrgent()) return platform.yieldTurn();
-    return nodeLoad().postpone(platform, () => member.counters.served, isUrgent);
+    if (!platform.load().isBusy || isUrgent()) return platform.yieldTurn();
+    return platform.load().postpone(platform, () => member.counters.served, isUrgent);
   }
 
   private isDue(now: number): boolean {

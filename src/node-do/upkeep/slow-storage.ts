@@ -2,7 +2,6 @@
  * Measures this member's commits. A leader whose commits stay slow hands over if a majority of the
  * voters is clearly faster (docs/decisions/core.md).
  */
-import { nodeLoad } from '../../common/cluster/node-load.ts';
 import { slowCommitMs } from '../../common/protocol/limits.ts';
 import type { MemberId } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
@@ -65,7 +64,7 @@ export class SlowStorage implements Component {
 
   private async onMeasured(ms: number): Promise<void> {
     const { member, platform } = this;
-    nodeLoad().recordCommit(ms);
+    platform.load().recordCommit(ms);
     if (ms < slowCommitMs || member.core.role !== 'leader' || member.isStopped) {
       this.streak = null;
       return;

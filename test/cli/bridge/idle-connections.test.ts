@@ -9,7 +9,7 @@ import { agentsFor, forward } from '../../../cli/bridge/http/relay.ts';
 import { Endpoint } from '../../../cli/bridge/upstream/endpoint.ts';
 import type { Target } from '../../../cli/bridge/upstream/types.ts';
 import { type FileUse, OpenFiles } from '../../../cli/serving/open-files.ts';
-import { NoFiles } from '../../../src/common/cluster/spare-files.ts';
+import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
 
 const burstSize = 50;
 

@@ -23,6 +23,7 @@ const entry: Layer = {
     'src/router',
     'src/control',
     'src/node-do',
+    'src/self-hosted/member',
     'src/common',
   ],
   packages: ['cloudflare:workers'],
@@ -64,6 +65,11 @@ export const layers: Readonly<Record<string, Layer>> = {
   'src/group': {
     layers: ['src/backup', 'src/watch', 'src/common'],
     packages: protobuf,
+    deterministic: false,
+  },
+  'src/self-hosted/member': {
+    layers: ['src/node-do', 'src/common'],
+    packages: [],
     deterministic: false,
   },
   // The watches of one client, in the Worker and in the bridge.
@@ -172,7 +178,10 @@ const entryFiles: Readonly<Record<string, Layer>> = {
     layers: ['client', 'src/common/transfer', 'src/router', 'src/common'],
   },
   // None of the Durable Object's layers can reach the router.
-  'src/entrypoints/member.ts': { ...entry, layers: ['src/control', 'src/node-do', 'src/common'] },
+  'src/entrypoints/member.ts': {
+    ...entry,
+    layers: ['src/control', 'src/node-do', 'src/self-hosted/member', 'src/common'],
+  },
 };
 
 /** Returns the innermost layer that contains the path, or '' if there is none. */

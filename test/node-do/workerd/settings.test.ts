@@ -1,10 +1,11 @@
 import { createExecutionContext, env, runInDurableObject } from 'cloudflare:test';
 import { expect, it } from 'vitest';
 import { configOf } from '../../../src/common/settings/config.ts';
-import { RaftNodeBase, type RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
+import { RaftNode } from '../../../src/entrypoints/member.ts';
+import type { RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
 import { DiskDoor, KV, PeerDoor } from '../../../src/worker.ts';
 
-class Inspected extends RaftNodeBase {
+class Inspected extends RaftNode {
   readonly variables = this.env;
   readonly config = () => configOf(this.currentEnv());
 }

@@ -4,7 +4,7 @@
  * seen and resumes after it.
  */
 
-import { NoFiles } from '../../../common/cluster/spare-files.ts';
+import { NoFiles } from '../../../common/protocol/not-sent.ts';
 import { oldDateProblem } from '../../../common/settings/config.ts';
 import { confirmedError } from '../../../control/tenants/refusal.ts';
 import { lacksWatchFiles } from '../../../group/node-connections.ts';

@@ -1,0 +1,81 @@
+/** The hosting of a member on a standalone server, or on a node of a cluster. */
+
+import { databaseRoom } from '../../common/cluster/database-room.ts';
+import { registerMember } from '../../common/cluster/local-members.ts';
+import {
+  founderSlots,
+  furtherSlots,
+  haveNodesChanged,
+  isHostedHere,
+  isInherited,
+  isLeaving,
+  isOnRemovedNode,
+  nodeList,
+  nodeNameOf,
+  witnessSlots,
+} from '../../common/cluster/node-list.ts';
+import { nodeLoad } from '../../common/cluster/node-load.ts';
+import { isAcceptedByMajority } from '../../common/cluster/nodes.ts';
+import { isScratchId } from '../../common/protocol/drill.ts';
+import { memberName, systemTenant } from '../../common/protocol/member.ts';
+import { ReusedStubs } from '../../common/runtime/reused-stubs.ts';
+import { stubOf } from '../../common/runtime/stubs.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { unknownPathResponse } from '../../common/wire/short-messages.ts';
+import { clockSetAt } from '../../node-do/leases/clock-jumps.ts';
+import { returnCheckOf } from '../../node-do/network/return-check.ts';
+import { RemotePeers } from '../../node-do/peers/remote-peers.ts';
+import type { HostedMember, Hosting, NodeServices } from '../../node-do/slot/hosting.ts';
+import { LocalDatabaseFile } from '../../node-do/storage/database-file.ts';
+
+export function nodeHosting(member: HostedMember): Hosting {
+  const { env, name, now } = member;
+  const objectName = memberName(name.tenant, name.place) + name.suffix;
+  // A drill intercepts only requests, and must not affect the links that other tenants share.
+  const remote = isScratchId(name.tenant) ? null : new RemotePeers(env, name, now);
+  const reused = nodeList(env) === null ? new ReusedStubs(now) : null;
+  return {
+    services: servicesOf(member, remote),
+    isHostedHere: isHostedHere(env, name),
+    clockNeedsIo: false,
+    nodeName: () => nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name,
+    noteCall: () => databaseRoom().noteCall(objectName),
+    stub: (slot, hint) => stubOf(env, name.tenant, slot, hint),
+    callPeer(slot, body, timeoutMs, post) {
+      const create = () => stubOf(env, name.tenant, slot, null);
+      const socket = remote?.socketTo(slot);
+      if (socket) return socket.call(body, timeoutMs, () => post(create()));
+      // Raft repeats a message that a broken stub has lost.
+      return reused ? reused.use(slot, create, post) : post(create());
+    },
+    acceptPeer: (request, serve) => remote?.accept(request, serve) ?? unknownPathResponse(),
+    databaseFile: (ctx, describe) => LocalDatabaseFile.of(ctx, env, describe),
+  };
+}
+
+function servicesOf(member: HostedMember, remote: RemotePeers | null): NodeServices {
+  const { env, counters } = member;
+  const { tenant, place } = member.name;
+  return {
+    clockSetAt: () => clockSetAt(env),
+    hasOwnClock: nodeList(env) !== null,
+    isClockWrong: tenant === systemTenant ? null : member.isClockWrong,
+    // The database file replaces these three when it is attached.
+    disk: null,
+    isDiskFull: () => false,
+    hasRoomFor: () => true,
+    hasRegions: false,
+    sharedLink: (slot) => remote?.linkTo(slot) ?? null,
+    registerGauges: () => registerMember(tenant, place, counters),
+    load: nodeLoad,
+    mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
+    furtherSlots: () => furtherSlots(env),
+    founderSlots: () => founderSlots(env, tenant),
+    isLeaving: () => isLeaving(env),
+    isInherited: () => isInherited(env, tenant, place),
+    witnessSlots: () => witnessSlots(env, tenant),
+    nodeNameOf: (slot) => nodeNameOf(env, tenant, slot),
+    isOnRemovedNode: (slot) => isOnRemovedNode(env, tenant, slot),
+    returnCheck: returnCheckOf(env, tenant, place),
+  };
+}
