@@ -1,7 +1,7 @@
 /**
  * Decides when a node announces that other nodes are down, and that they are back (docs/operate/managing-nodes.md).
  * Idle tenants notice no lost node, and a registry without a quorum runs no job, so this relies on neither.
- * The Worker builds and delivers the message (control/alerts/nodes.ts).
+ * The Worker builds and delivers the message (self-hosted/endpoints/outage-alerts.ts).
  */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { NodeOutage } from '../../src/common/reports/registry-health.ts';

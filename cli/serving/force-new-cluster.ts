@@ -1,5 +1,5 @@
 /**
- * `--force-new-cluster`. The Worker does the work (control/rebuild/cluster.ts), and this file makes sure
+ * `--force-new-cluster`. The Worker does the work (self-hosted/endpoints/rebuild/cluster.ts), and this file makes sure
  * that the flag acts only once: after a power cut, the first node to start always finds the others silent.
  */
 import { existsSync, writeFileSync } from 'node:fs';

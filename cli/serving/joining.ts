@@ -1,6 +1,6 @@
 /**
  * Joins a running cluster after `etcdctl member add`. The node requests the secret from the other
- * nodes (src/router/admin/admit-node.ts), stores it, and then reports that it is ready.
+ * nodes (src/self-hosted/endpoints/admit-node.ts), stores it, and then reports that it is ready.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { decodeList, isRemoved, type NodeList } from '../../src/common/cluster/node-list.ts';

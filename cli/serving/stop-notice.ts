@@ -1,5 +1,5 @@
 /**
- * Tells the Worker that its node is stopping (node-do/network/open-sockets.ts).
+ * Tells the Worker that its node is stopping (self-hosted/member/open-sockets.ts).
  *
  * By default, systemd sends SIGTERM to workerd too, which then accepts no new request. So one request
  * is always open, and the notice is its body.

@@ -10,16 +10,20 @@ import { type CopyVerdict, rebuildPaths } from '../common/cluster/nodes.ts';
 import type { TenantId } from '../common/protocol/member.ts';
 import { ownEnv } from '../common/settings/config.ts';
 import { backlogPath, framesPath } from '../common/wire/relay-frames.ts';
-import { recordOutage } from '../control/alerts/nodes.ts';
-import { copyVerdictOf } from '../control/nodes/copies.ts';
-import { beginRebuild, finishRebuild, rebuildState } from '../control/rebuild/cluster.ts';
-import { PeerDoorBase } from '../node-do/peers/peer-entrypoint.ts';
-import { DiskDoorBase } from '../node-do/storage/disk-entrypoint.ts';
-import { admitNode } from '../router/admin/admit-node.ts';
 import { fetchHandlerAt } from '../router/entry.ts';
 import type { RouterEnv } from '../router/env.ts';
-import { recordBacklog } from '../router/handlers/relay-refusals.ts';
-import { serveFrames } from '../router/http/frames.ts';
+import { admitNode } from '../self-hosted/endpoints/admit-node.ts';
+import { copyVerdictOf } from '../self-hosted/endpoints/copies.ts';
+import { DiskDoorBase } from '../self-hosted/endpoints/disk-entrypoint.ts';
+import { serveFrames } from '../self-hosted/endpoints/frames.ts';
+import { recordOutage } from '../self-hosted/endpoints/outage-alerts.ts';
+import { PeerDoorBase } from '../self-hosted/endpoints/peer-entrypoint.ts';
+import {
+  beginRebuild,
+  finishRebuild,
+  rebuildState,
+} from '../self-hosted/endpoints/rebuild/cluster.ts';
+import { recordBacklog } from '../self-hosted/endpoints/relay-refusals.ts';
 
 export class PeerDoor extends PeerDoorBase<RouterEnv> {
   protected override admit(request: Request): Promise<Response> {

@@ -13,7 +13,7 @@ import {
   BirthQuestionSchema,
   EnvelopeSchema,
 } from '../../src/common/gen/peer_pb.js';
-import { socketsMax } from '../../src/node-do/network/open-sockets.ts';
+import { socketsMax } from '../../src/self-hosted/member/open-sockets.ts';
 import { freePort } from '../support/free-port.ts';
 import { Gateway } from '../support/gateway.ts';
 import { withNodes } from '../support/nodes.ts';

@@ -3,9 +3,13 @@ import type { NodesEnv } from '../../src/common/cluster/nodes.ts';
 import { type MemberName, parseMemberName } from '../../src/common/protocol/member.ts';
 import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { type Link, largeBytes } from '../../src/node-do/network/link.ts';
-import { closeAllSockets, socketsMax, takePermit } from '../../src/node-do/network/open-sockets.ts';
-import { busyCalls, PeerSocket, serveSocket } from '../../src/node-do/peers/peer-sockets.ts';
-import { RemotePeers } from '../../src/node-do/peers/remote-peers.ts';
+import {
+  closeAllSockets,
+  socketsMax,
+  takePermit,
+} from '../../src/self-hosted/member/open-sockets.ts';
+import { busyCalls, PeerSocket, serveSocket } from '../../src/self-hosted/member/peer-sockets.ts';
+import { RemotePeers } from '../../src/self-hosted/member/remote-peers.ts';
 
 beforeEach(() => {
   vi.useFakeTimers();

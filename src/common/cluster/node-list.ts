@@ -39,7 +39,7 @@ export interface NodeList {
   readonly next: number;
   readonly ring: readonly RingPosition[];
   readonly nodes: readonly ListedNode[];
-  /** The node that is rebuilding the cluster, until it has finished (control/rebuild/cluster.ts). */
+  /** The node that is rebuilding the cluster, until it has finished (self-hosted/endpoints/rebuild/cluster.ts). */
   readonly rebuiltBy?: number | undefined;
 }
 

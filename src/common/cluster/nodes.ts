@@ -75,7 +75,7 @@ export type CopyVerdict = 'complete' | 'purged' | 'unknown';
 /** Returns the state of the node's certificate renewal (cli/serving/rotation.ts), as JSON. */
 export const rotationPath = '/rotation';
 
-/** The steps of control/rebuild/cluster.ts. Each returns JSON. */
+/** The steps of self-hosted/endpoints/rebuild/cluster.ts. Each returns JSON. */
 export const rebuildPaths = {
   state: '/rebuild/state',
   begin: '/rebuild/begin',

@@ -1,4 +1,4 @@
-/** A request that has arrived as a frame (frames.ts). It has only those parts of a Request that its routes use. */
+/** A request that has arrived as a frame (self-hosted/endpoints/frames.ts). It has only those parts of a Request that its routes use. */
 import { steadyMs } from '../../common/runtime/clock.ts';
 import type { RequestHead } from '../../common/wire/relay-frames.ts';
 import { RequestTimer } from '../../group/request-timer.ts';

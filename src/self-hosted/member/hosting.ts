@@ -22,11 +22,11 @@ import { ReusedStubs } from '../../common/runtime/reused-stubs.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
-import { clockSetAt } from '../../node-do/leases/clock-jumps.ts';
-import { returnCheckOf } from '../../node-do/network/return-check.ts';
-import { RemotePeers } from '../../node-do/peers/remote-peers.ts';
 import type { HostedMember, Hosting, NodeServices } from '../../node-do/slot/hosting.ts';
-import { LocalDatabaseFile } from '../../node-do/storage/database-file.ts';
+import { clockSetAt } from './clock-jumps.ts';
+import { LocalDatabaseFile } from './database-file.ts';
+import { RemotePeers } from './remote-peers.ts';
+import { returnCheckOf } from './return-check.ts';
 
 export function nodeHosting(member: HostedMember): Hosting {
   const { env, name, now } = member;

@@ -40,7 +40,7 @@ const orders: Readonly<Record<string, Order>> = {
   control: [
     ['member-control.ts'],
     ['runner.ts'],
-    ['restore', 'rebuild', 'erasure'],
+    ['restore', 'erasure'],
     ['survey'],
     ['tenants', 'alerts'],
     ['registry-attention.ts'],
@@ -94,9 +94,8 @@ it.each([
   expect(found.filter((path) => !path.startsWith(folder))).toEqual([]);
 });
 
-/** The exception for nodes is for the paths of another service. */
 const takesPathsApart = /\brawPath\(|\.pathname\b/;
-const mayTakePathsApart = ['admin/admit-node.ts', 'app.ts', 'http/path.ts'];
+const mayTakePathsApart = ['app.ts', 'http/path.ts'];
 
 it('only app.ts parses the request path', () => {
   const cwd = join(import.meta.dirname, '..', '..', '..', 'src', 'router');

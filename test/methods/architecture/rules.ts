@@ -23,6 +23,7 @@ const entry: Layer = {
     'src/router',
     'src/control',
     'src/node-do',
+    'src/self-hosted/endpoints',
     'src/self-hosted/member',
     'src/common',
   ],
@@ -65,6 +66,18 @@ export const layers: Readonly<Record<string, Layer>> = {
   'src/group': {
     layers: ['src/backup', 'src/watch', 'src/common'],
     packages: protobuf,
+    deterministic: false,
+  },
+  'src/self-hosted/endpoints': {
+    layers: [
+      'src/router',
+      'src/control',
+      'src/group',
+      'src/backup',
+      'src/self-hosted/member',
+      'src/common',
+    ],
+    packages: [...protobuf, 'cloudflare:workers'],
     deterministic: false,
   },
   'src/self-hosted/member': {

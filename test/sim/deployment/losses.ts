@@ -6,8 +6,8 @@ import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/common/cluste
 import { foundingSlots, informedSlotsMin } from '../../../src/common/protocol/limits.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../../src/common/protocol/member.ts';
 import { desiredVoters } from '../../../src/control/placement.ts';
-import { beginRebuild, finishRebuild } from '../../../src/control/rebuild/cluster.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
+import { beginRebuild, finishRebuild } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
 import { recoverLaggingRegistry, restoreWithoutNode } from './bad-days.ts';
 import { withTraffic } from './clients.ts';

@@ -41,16 +41,16 @@ import {
 } from '../../../src/common/protocol/member.ts';
 import { restartSteadyClock } from '../../../src/common/runtime/clock.ts';
 import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
-import { rebuildState } from '../../../src/control/rebuild/cluster.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { numericId } from '../../../src/node-do/ids.ts';
-import { returnCheckOf } from '../../../src/node-do/network/return-check.ts';
 import type { Founding, Platform, Reports } from '../../../src/node-do/platform.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv, RouterOptions } from '../../../src/router/env.ts';
+import { rebuildState } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
+import { returnCheckOf } from '../../../src/self-hosted/member/return-check.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';

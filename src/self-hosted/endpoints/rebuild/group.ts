@@ -1,8 +1,8 @@
 /** Recovers one group during the rebuild of a cluster (cluster.ts), or marks it as lost. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import { furtherSlots, isOnRemovedNode } from '../../common/cluster/node-list.ts';
-import { BirthQuestionSchema } from '../../common/gen/peer_pb.js';
-import { foundingSlots } from '../../common/protocol/limits.ts';
+import { furtherSlots, isOnRemovedNode } from '../../../common/cluster/node-list.ts';
+import { BirthQuestionSchema } from '../../../common/gen/peer_pb.js';
+import { foundingSlots } from '../../../common/protocol/limits.ts';
 import {
   defaultTenant,
   isDefaultId,
@@ -13,27 +13,27 @@ import {
   type TenantId,
   withHistory,
   withMetrics,
-} from '../../common/protocol/member.ts';
-import { operator } from '../../group/credentials.ts';
-import { remainingMs, withTimeout } from '../../group/deadline.ts';
-import { memberStub } from '../../group/post.ts';
+} from '../../../common/protocol/member.ts';
+import type { ControlEnv } from '../../../control/env.ts';
+import { Unfinished } from '../../../control/jobs/job.ts';
+import { dropUnjoinedMembers } from '../../../control/members/roster.ts';
+import { rememberSize } from '../../../control/nodes/sizes.ts';
+import type { ControlContext } from '../../../control/registry.ts';
+import { readAnyRecord } from '../../../control/rows/implicit.ts';
+import { compare } from '../../../control/rows/outdated.ts';
+import { hasServed } from '../../../control/rows/record.ts';
+import type { SizeSource } from '../../../control/rows/wanted-voters.ts';
+import { finishRecovery, prepareRecovery } from '../../../control/tenants/recovery.ts';
+import { dismissSurvivors } from '../../../control/tenants/survivors.ts';
+import { operator } from '../../../group/credentials.ts';
+import { remainingMs, withTimeout } from '../../../group/deadline.ts';
+import { memberStub } from '../../../group/post.ts';
 import {
   currentMembers,
   type GroupStatus,
   hasDeletionTombstone,
   queryTransitively,
-} from '../../group/status.ts';
-import type { ControlEnv } from '../env.ts';
-import { Unfinished } from '../jobs/job.ts';
-import { dropUnjoinedMembers } from '../members/roster.ts';
-import { rememberSize } from '../nodes/sizes.ts';
-import type { ControlContext } from '../registry.ts';
-import { readAnyRecord } from '../rows/implicit.ts';
-import { compare } from '../rows/outdated.ts';
-import { hasServed } from '../rows/record.ts';
-import type { SizeSource } from '../rows/wanted-voters.ts';
-import { finishRecovery, prepareRecovery } from '../tenants/recovery.ts';
-import { dismissSurvivors } from '../tenants/survivors.ts';
+} from '../../../group/status.ts';
 
 const unavailable = (reason: string) => ({ isAvailable: false, text: `unavailable: ${reason}` });
 

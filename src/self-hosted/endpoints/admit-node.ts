@@ -13,7 +13,7 @@ import { abortAfter } from '../../common/util/abort-after.ts';
 import { changeNodes, newestNodes, withJoinedNode } from '../../control/nodes/change.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { startDeadline } from '../../group/deadline.ts';
-import type { RouterEnv } from '../env.ts';
+import type { RouterEnv } from '../../router/env.ts';
 
 export const joiningPath = '/joining';
 const timeoutMs = 10_000;

@@ -19,7 +19,7 @@ import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
-import { Link } from '../network/link.ts';
+import { Link } from '../../node-do/network/link.ts';
 import { PeerSocket, serveSocket } from './peer-sockets.ts';
 
 /** Keyed by the number of the other node. All members of a self-hosted node run in one isolate. */

@@ -8,7 +8,7 @@ import { isSilent, type NodesEnv, recordSilence } from '../../common/cluster/nod
 import { memberName, type TenantId } from '../../common/protocol/member.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
 import { configOf } from '../../common/settings/config.ts';
-import type { ReturnCheck } from '../platform.ts';
+import type { ReturnCheck } from '../../node-do/platform.ts';
 
 const checkedSlots = perIsolate(() => new Set<string>());
 

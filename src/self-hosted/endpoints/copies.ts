@@ -1,8 +1,8 @@
 /** Determines whether a node may delete its unused copies of a tenant's databases (cli/serving/unused-copies.ts). */
 import type { CopyVerdict } from '../../common/cluster/nodes.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import type { ControlEnv } from '../../control/env.ts';
 import { groupStatus, hasDeletionTombstone, isInitialized, newestOf } from '../../group/status.ts';
-import type { ControlEnv } from '../env.ts';
 
 export async function copyVerdictOf(env: ControlEnv, tenant: TenantId): Promise<CopyVerdict> {
   const status = await groupStatus(env, tenant);

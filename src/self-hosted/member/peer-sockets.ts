@@ -3,8 +3,8 @@
  * (docs/decisions/host.md). Each frame is an envelope, and gets one frame as its reply. Replies are
  * matched by their order, so a socket ends with its first failure. The output gate holds each frame.
  */
-import { largeBytes } from '../network/link.ts';
-import { type Permit, takePermit } from '../network/open-sockets.ts';
+import { largeBytes } from '../../node-do/network/link.ts';
+import { type Permit, takePermit } from './open-sockets.ts';
 
 /** A socket is opened after this many replies within `periodMs`. */
 export const busyCalls = 16;

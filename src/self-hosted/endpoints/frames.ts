@@ -10,8 +10,8 @@ import {
   type ToRouter,
 } from '../../common/wire/relay-frames.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
-import { FramedRequest } from './framed-request.ts';
-import { textOf } from './in-memory.ts';
+import { FramedRequest } from '../../router/http/framed-request.ts';
+import { textOf } from '../../router/http/in-memory.ts';
 
 type Context = Pick<ExecutionContext, 'waitUntil'>;
 type Serve = (request: Request, ctx: Context) => Response | Promise<Response>;

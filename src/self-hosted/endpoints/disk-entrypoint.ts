@@ -10,7 +10,7 @@ import { type FilesReport, spareFiles } from '../../common/cluster/spare-files.t
 import { memberPaths } from '../../common/protocol/member.ts';
 import { stubOf } from '../../common/runtime/stubs.ts';
 import { configOf, ownEnv } from '../../common/settings/config.ts';
-import { closeAllSockets } from '../network/open-sockets.ts';
+import { closeAllSockets } from '../member/open-sockets.ts';
 
 export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
   override async fetch(request: Request): Promise<Response> {

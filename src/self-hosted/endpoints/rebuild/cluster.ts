@@ -6,34 +6,34 @@
  * 2. `finishRebuild` recovers the registry and then each tenant, and removes the mark. It may be repeated.
  */
 
-import { reasonOf } from '../../backup/files.ts';
-import { listLocalSlots } from '../../common/cluster/local-tenants.ts';
+import { reasonOf } from '../../../backup/files.ts';
+import { listLocalSlots } from '../../../common/cluster/local-tenants.ts';
 import {
   adoptList,
   isRemoved,
   joinedNodes,
   type NodeList,
   nodeList,
-} from '../../common/cluster/node-list.ts';
+} from '../../../common/cluster/node-list.ts';
 import {
   memberUrl,
   otherNode,
   pingAllNodes,
   rebuildPaths,
   skipUnreachableNodes,
-} from '../../common/cluster/nodes.ts';
-import { systemTenant, type TenantId } from '../../common/protocol/member.ts';
-import { sleep, steadyMs } from '../../common/runtime/clock.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
-import { configOf } from '../../common/settings/config.ts';
-import { abortAfter } from '../../common/util/abort-after.ts';
-import { inParallel } from '../../common/util/in-parallel.ts';
-import { startDeadline } from '../../group/deadline.ts';
-import type { ControlEnv } from '../env.ts';
-import { changeNodes, withoutNode } from '../nodes/change.ts';
-import { readSizes } from '../nodes/sizes.ts';
-import { tenantsOf } from '../nodes/tenants.ts';
-import { recordMissedReplacement } from '../tenants/missed.ts';
+} from '../../../common/cluster/nodes.ts';
+import { systemTenant, type TenantId } from '../../../common/protocol/member.ts';
+import { sleep, steadyMs } from '../../../common/runtime/clock.ts';
+import { perIsolate } from '../../../common/runtime/isolate.ts';
+import { configOf } from '../../../common/settings/config.ts';
+import { abortAfter } from '../../../common/util/abort-after.ts';
+import { inParallel } from '../../../common/util/in-parallel.ts';
+import type { ControlEnv } from '../../../control/env.ts';
+import { changeNodes, withoutNode } from '../../../control/nodes/change.ts';
+import { readSizes } from '../../../control/nodes/sizes.ts';
+import { tenantsOf } from '../../../control/nodes/tenants.ts';
+import { recordMissedReplacement } from '../../../control/tenants/missed.ts';
+import { startDeadline } from '../../../group/deadline.ts';
 import { findCopies, rebuildGroup } from './group.ts';
 
 /** Nodes that start together need time to find each other. */

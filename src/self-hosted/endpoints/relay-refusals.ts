@@ -2,11 +2,11 @@
 import { configOf } from '../../common/settings/config.ts';
 import type { BacklogReport } from '../../common/wire/relay-frames.ts';
 import { gate } from '../../group/admission/gate.ts';
-import { admit, type Serve } from '../admission.ts';
-import { presentedCredentials } from '../auth/token-format.ts';
-import type { RouterEnv } from '../env.ts';
-import { siteOf } from '../http/path.ts';
-import { restCalls } from '../surfaces.ts';
+import { admit, type Serve } from '../../router/admission.ts';
+import { presentedCredentials } from '../../router/auth/token-format.ts';
+import type { RouterEnv } from '../../router/env.ts';
+import { siteOf } from '../../router/http/path.ts';
+import { restCalls } from '../../router/surfaces.ts';
 
 export async function recordBacklog(env: RouterEnv, report: BacklogReport): Promise<void> {
   gate().waitingInRelay = report.waiting;

@@ -1,4 +1,4 @@
-/** The sockets of all members on a self-hosted node (node-do/peers/peer-sockets.ts), in both directions. */
+/** The sockets of all members on a self-hosted node (self-hosted/member/peer-sockets.ts), in both directions. */
 import { dateMs } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
 

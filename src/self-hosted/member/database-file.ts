@@ -7,8 +7,8 @@ import { databaseRoom } from '../../common/cluster/database-room.ts';
 import { hasRoomFor, isDiskFull } from '../../common/cluster/disk.ts';
 import type { ListEnv } from '../../common/cluster/node-list.ts';
 import { filePaths, noteNameOf, slotNotesDirectory } from '../../common/cluster/slot-notes.ts';
-import type { NodeDisk, Platform, SlotNote } from '../platform.ts';
-import { hasSchema } from './schema.ts';
+import type { NodeDisk, Platform, SlotNote } from '../../node-do/platform.ts';
+import { hasSchema } from '../../node-do/storage/schema.ts';
 
 type Service = Pick<Fetcher, 'fetch'>;
 
