@@ -1,9 +1,9 @@
 /** A Worker that reads, writes and backs up the registry directly (registry.ts). */
 import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { ownEnv } from '../../src/common/settings/config.ts';
 import { type RegistryProgress, saveRegistry } from '../../src/control/backups/registry-save.ts';
 import type { ControlEnv } from '../../src/control/env.ts';
 import { type ControlContext, commit, readRow } from '../../src/control/registry.ts';
+import { ownEnv } from '../../src/entrypoints/config.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 
 const task = { ifChanged: 'everything', isAudit: false, keep: null } as const;

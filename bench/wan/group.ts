@@ -19,6 +19,7 @@ import { Cluster, type Traffic } from '../../test/sim/cluster.ts';
 import { getOp, putOp } from '../../test/sim/support.ts';
 import { runOnClockOf } from '../../test/sim/virtual-clock.ts';
 import { readMemberMessage } from '../../test/support/message.ts';
+import { routing } from '../../test/support/routing.ts';
 import { callMs, commitDelayMs } from './delays.ts';
 import type { Placement } from './placements.ts';
 
@@ -120,6 +121,7 @@ export class Group {
     const namespace = { idFromName: (name: string) => name, get: stubOf };
     return {
       RAFT_NODE: namespace as unknown as DurableObjectNamespace,
+      routing,
       MEMBERS: String(this.cluster.size),
     };
   }

@@ -2,11 +2,12 @@
  * The Worker under `npm start`: src/index.ts, and the routes below /dev/. Nothing in src imports this file, so no
  * variable can enable these routes in a deployment, in the package or in `quorate serve`.
  */
-import { configOf, ownEnv } from '../../src/common/settings/config.ts';
+import { configOf } from '../../src/common/settings/config.ts';
+import { ownEnv } from '../../src/entrypoints/config.ts';
 import worker, { RaftNode as DeployedNode } from '../../src/index.ts';
 import type { DurableObjectSql } from '../../src/node-do/storage/do-sql.ts';
 import { hasSchema } from '../../src/node-do/storage/schema.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
+import type { WorkerEnv } from '../../src/router/env.ts';
 import { skipBody } from '../../src/router/http/upload.ts';
 import { takeAway } from './away.ts';
 
@@ -33,7 +34,7 @@ async function markConsole(page: Response): Promise<Response> {
 // biome-ignore lint/style/noDefaultExport: the runtime requires it
 export default {
   ...worker,
-  fetch(request: Request, env: RouterEnv, ctx: ExecutionContext): Response | Promise<Response> {
+  fetch(request: Request, env: WorkerEnv, ctx: ExecutionContext): Response | Promise<Response> {
     const { pathname } = new URL(request.url);
     const serve = (inner: Request) => worker.fetch(inner, env, ctx);
     if (pathname === '/dev/ready') {

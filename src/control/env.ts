@@ -2,6 +2,7 @@
 
 import type { DestinationVariables, Suffix } from '../backup/destination.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
+import type { NodesEnv } from '../common/cluster/nodes.ts';
 import { isLocationHint, type LocationHint } from '../common/placement/location-hints.ts';
 import { configOf } from '../common/settings/config.ts';
 import type { GroupEnv } from '../group/env.ts';
@@ -9,7 +10,7 @@ import type { GroupEnv } from '../group/env.ts';
 /** The R2 buckets for the backups of tenants with a jurisdiction, such as BACKUPS_EU. */
 type JurisdictionBuckets = { readonly [Name in `BACKUPS${Suffix}`]?: R2Bucket };
 
-export interface ControlEnv extends GroupEnv, DestinationVariables, JurisdictionBuckets {
+export interface ControlEnv extends GroupEnv, NodesEnv, DestinationVariables, JurisdictionBuckets {
   /** Unlike the runtime's own `fetch`, this binding can reach private addresses. */
   readonly ALERTS?: Pick<Fetcher, 'fetch'>;
   readonly BACKUPS?: R2Bucket;

@@ -1,11 +1,12 @@
 /** Serves a store's requests with the operator's rights, by calling the router's handlers directly. */
 import * as runtime from 'cloudflare:workers';
 import { type TenantId, tenantPattern } from '../common/protocol/member.ts';
-import { configOf, ownEnv, perEnv, warnOnce, withConfig } from '../common/settings/config.ts';
+import { configOf, perEnv, warnOnce, withConfig } from '../common/settings/config.ts';
 import { perTick } from '../common/util/per-tick.ts';
 import { neverFounding } from '../control/tenants/by-id.ts';
 import { cachedIdOf, idOf } from '../control/tenants/names.ts';
 import { unlessCreating } from '../control/tenants/own.ts';
+import { ownEnv } from '../entrypoints/config.ts';
 import { serveAdmin } from '../router/admin/table.ts';
 import { hasCrossRequestPromises, type RouterEnv, trustedEnv } from '../router/env.ts';
 import { withInstantBody, withInstantText } from '../router/http/in-memory.ts';
@@ -25,7 +26,7 @@ import type { QuorateEnv } from './types.ts';
  */
 const ownSecret = 'store.ts';
 
-const storeEnvOf = perEnv((env: QuorateEnv) => ({
+const storeEnvOf = perEnv((env: QuorateEnv & Pick<RouterEnv, 'routing'>) => ({
   ...withConfig(env, { apiToken: ownSecret, hasApiToken: true }),
   ticketSecret: configOf(env).apiToken,
 }));

@@ -19,15 +19,16 @@ import { connect } from '../../client/index.ts';
 import { warnOnce } from '../../client/warn.ts';
 import { defaultTenant } from '../common/protocol/member.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
-import { configOf, ownEnv } from '../common/settings/config.ts';
+import { configOf } from '../common/settings/config.ts';
 import { checkMove, movingNamespace } from '../common/transfer/move/fallback.ts';
 import { RecentMap } from '../common/util/recent-map.ts';
 import { moveOf } from '../router/admin/old-kv.ts';
 import { fetchHandlerAt } from '../router/entry.ts';
-import type { RouterEnv } from '../router/env.ts';
+import type { WorkerEnv } from '../router/env.ts';
 import { problem } from '../router/routing/problems.ts';
+import { ownEnv } from './config.ts';
 
-export class KV extends WorkerEntrypoint<RouterEnv> {
+export class KV extends WorkerEntrypoint<WorkerEnv> {
   async get(key: string, type?: 'text') {
     return (await open(this.env, this.ctx, [key, type], isFew(key))).get(key, type);
   }
@@ -54,7 +55,7 @@ const tenantsByToken = /* @__PURE__ */ perIsolate(() => new RecentMap<string, st
 
 /** `namesAllKeys` marks a read whose first request covers every key that it can return (consensus rule 24). */
 async function open(
-  bound: RouterEnv,
+  bound: WorkerEnv,
   ctx: ExecutionContext,
   args: unknown[],
   namesAllKeys = false,

@@ -7,11 +7,11 @@ import type { MemberReport } from '../common/reports/usage.ts';
 import { worker } from '../common/runtime/own-export.ts';
 import { isSelfHosted, lacksFlag } from '../common/settings/config.ts';
 import { platform } from '../common/tracing/spans.ts';
-import type { ControlEnv } from '../control/env.ts';
 import { MemberControl } from '../control/member-control.ts';
 import { RaftNodeBase, type RaftNodeEnv } from '../node-do/raft-node.ts';
 import { cloudflareHosting } from '../node-do/slot/hosting.ts';
 import { nodeHosting } from '../self-hosted/member/hosting.ts';
+import { ownEnv } from './config.ts';
 
 // Older runtimes lack `tracing`, so a named import of it would fail to load.
 platform.tracing = runtime.tracing;
@@ -31,7 +31,7 @@ export class RaftNode extends RaftNodeBase {
 
   private memberControl(): MemberControl {
     this.createdControl ??= new MemberControl({
-      env: () => this.currentEnv() as ControlEnv,
+      env: () => ownEnv(this.currentEnv()),
       name: parseMemberName(this.ctx.id.name ?? ''),
       region: () => this.ownRegion(),
     });

@@ -8,10 +8,9 @@ import { diskPaths } from '../common/cluster/disk.ts';
 import { nodeList } from '../common/cluster/node-list.ts';
 import { type CopyVerdict, rebuildPaths } from '../common/cluster/nodes.ts';
 import type { TenantId } from '../common/protocol/member.ts';
-import { ownEnv } from '../common/settings/config.ts';
 import { backlogPath, framesPath } from '../common/wire/relay-frames.ts';
 import { fetchHandlerAt } from '../router/entry.ts';
-import type { RouterEnv } from '../router/env.ts';
+import type { WorkerEnv } from '../router/env.ts';
 import { admitNode } from '../self-hosted/endpoints/admit-node.ts';
 import { copyVerdictOf } from '../self-hosted/endpoints/copies.ts';
 import { DiskDoorBase } from '../self-hosted/endpoints/disk-entrypoint.ts';
@@ -24,8 +23,9 @@ import {
   rebuildState,
 } from '../self-hosted/endpoints/rebuild/cluster.ts';
 import { recordBacklog } from '../self-hosted/endpoints/relay-refusals.ts';
+import { ownEnv } from './config.ts';
 
-export class PeerDoor extends PeerDoorBase<RouterEnv> {
+export class PeerDoor extends PeerDoorBase<WorkerEnv> {
   protected override admit(request: Request): Promise<Response> {
     return admitNode(request, ownEnv(this.env));
   }
@@ -47,7 +47,7 @@ let serve: ReturnType<typeof fetchHandlerAt> | undefined;
 /** Only `quorate serve` can reach this entry point, so it also takes the relay's frames. */
 export class DiskDoor extends DiskDoorBase {
   override async fetch(request: Request): Promise<Response> {
-    const env = ownEnv(this.env as RouterEnv);
+    const env = ownEnv(this.env as WorkerEnv);
     if (request.url.endsWith(diskPaths.outage)) {
       const isDone = await recordOutage(env, await request.json());
       return new Response(null, { status: isDone ? 204 : 503 });

@@ -12,9 +12,11 @@ import type { TenantId } from '../common/protocol/member.ts';
 import { sleep, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
 import { configOf } from '../common/settings/config.ts';
+import { remainingMs } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf, suspectAll } from './group.ts';
 import { connectionsToNode } from './node-connections.ts';
+import type { RoutedRequest } from './routing.ts';
 import { memberStatus } from './status.ts';
 
 /** Nodes that restart refuse connections at once, and are back a moment later. */
@@ -24,8 +26,15 @@ const cache = perIsolate(() => ({
   wasAlone: false,
 }));
 
-/** Whether no other node responded to the last probe. */
-export const wasCutOff = (): boolean => cache().wasAlone;
+/** `isSuspected` is undefined if no leader is known. The last probe then decides whether to probe again. */
+export function cannotReachLeader(
+  { env, tenant, kind, deadline }: RoutedRequest<GroupEnv>,
+  isSuspected = cache().wasAlone,
+): false | Promise<boolean> {
+  if (!isSuspected || kind === 'serializable') return false;
+  // A request with less time left times out before the probe would finish.
+  return remainingMs(deadline) > pingTimeoutMs && isCutOff(env, tenant);
+}
 
 /**
  * Resolves to true after a second, or to false with the first response. Returns false at once if

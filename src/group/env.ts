@@ -1,15 +1,16 @@
 /** The bindings and variables that a client of Raft groups needs. */
 
-import { joinedNodes, type ListEnv, nodeList } from '../common/cluster/node-list.ts';
-import type { NodesEnv } from '../common/cluster/nodes.ts';
 import type { Failure, Server } from '../common/gen/member_pb.js';
-import { isDefaultId, systemTenant, type TenantId } from '../common/protocol/member.ts';
+import type { TenantId } from '../common/protocol/member.ts';
+import type { ObjectsEnv } from '../common/runtime/stubs.ts';
 import type { SubrequestEnv } from '../common/runtime/subrequests.ts';
-import { configOf } from '../common/settings/config.ts';
 import type { OtlpEnv } from '../common/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
+import type { GroupSize, Routing } from './routing.ts';
 
-export interface GroupEnv extends NodesEnv, OtlpEnv, SubrequestEnv {
+export interface GroupEnv extends ObjectsEnv, OtlpEnv, SubrequestEnv {
+  /** The entry point adds this (entrypoints/config.ts). */
+  readonly routing: Routing<GroupEnv>;
   /** The region in which this router probably runs. */
   readonly routerRegion?: RouterRegion | undefined;
   /** The trace of the request that this env serves, if it is traced or may be logged. */
@@ -51,16 +52,6 @@ export interface MemberCallOutcome {
 /** Keeps work alive after the client has disconnected, as `waitUntil` does. */
 export type KeepAlive = (work: Promise<unknown>) => void;
 
-const groupSizes = [5, 3, 1] as const;
-const defaultGroupSize = 3;
-
-/** The size of a new group. On a cluster, MEMBERS does not reduce that of `default` or the registry. */
-export function groupSize(env: ListEnv, tenant = ''): 1 | 3 | 5 {
-  const chosen = configOf(env).members;
-  const list = nodeList(env);
-  if (list === null) return chosen ?? defaultGroupSize;
-  if (chosen !== undefined && tenant !== systemTenant && !isDefaultId(tenant)) return chosen;
-  // In a cluster that has shrunk below three nodes, a tenant gets its other members when nodes are added.
-  const nodes = Math.max(Math.min(list.ring.length, defaultGroupSize), joinedNodes(list).length);
-  return groupSizes.find((size) => size <= nodes || size === chosen) ?? 1;
-}
+/** The size of a new group. */
+export const groupSize = (env: GroupEnv, tenant = ''): GroupSize =>
+  env.routing.groupSize(env, tenant);

@@ -7,7 +7,6 @@
  * if the member that should be nearest is consistently slow.
  */
 
-import { nodeOf } from '../common/cluster/node-list.ts';
 import { hintOf, hintsAround, regionOfSlot } from '../common/placement/location-hints.ts';
 import { foundingSlots } from '../common/protocol/limits.ts';
 import type { TenantId } from '../common/protocol/member.ts';
@@ -117,7 +116,7 @@ function rankOf(env: GroupEnv, tenant: TenantId, layout: Layout, slot: number): 
   let from = env.routerRegion;
   if (from === undefined) {
     const { winner } = layout.race;
-    if (slot === winner || nodeOf(env, tenant, slot) === configOf(env).node) return -1;
+    if (slot === winner || env.routing.isOnThisNode(env, tenant, slot)) return -1;
     if (winner) from = routerRegionAt(regionOf(env, layout, winner));
   }
   const region = from && regionOf(env, layout, slot);

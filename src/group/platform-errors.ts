@@ -4,10 +4,10 @@
  * A write only needs to know whether it may have reached a member. "No" needs proof. Everything
  * else means "maybe".
  */
-import { nodeList } from '../common/cluster/node-list.ts';
-import type { NodesEnv } from '../common/cluster/nodes.ts';
+
 import { NoFiles, NotSent } from '../common/protocol/not-sent.ts';
 import * as own from '../common/runtime/own-export.ts';
+import type { GroupEnv } from './env.ts';
 
 export interface PlatformFault {
   /**
@@ -81,9 +81,9 @@ const wrongClass = /does not export a fetch|returned (status 4|an invalid reply)
 export const mayFollowMember = /returned an (empty|invalid) reply|^SyntaxError/;
 
 /** Returns what to change if a call has failed with `reason` because of the Worker's configuration. */
-export function setupAdvice(env: NodesEnv, reason: string): string | undefined {
+export function setupAdvice(env: GroupEnv, reason: string): string | undefined {
   // `quorate serve` writes a cluster's configuration, and responses between its nodes may come from a proxy.
-  if (nodeList(env) !== null) return undefined;
+  if (env.routing.isCluster(env)) return undefined;
   if (!env.RAFT_NODE?.idFromName)
     return 'the name RAFT_NODE is reserved for a Durable Object binding: remove or rename the variable or binding that has it';
   const advice = own.namespaceAdvice.find((text) => reason.includes(text));

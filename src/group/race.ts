@@ -5,7 +5,6 @@
 
 import { memberPaths, type TenantId } from '../common/protocol/member.ts';
 import { sleep, steadyMs } from '../common/runtime/clock.ts';
-import { isSelfHosted } from '../common/settings/config.ts';
 import { type Deadline, remainingMs, withTimeout } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { groupOf, type Race } from './group.ts';
@@ -19,7 +18,7 @@ const validForReads = { doubtful: 2, confirmed: 1_000 };
 
 /** Call this before each read at the nearest member. Returns null if no race is due. */
 export function raceIfDue(env: GroupEnv, tenant: TenantId, deadline: Deadline) {
-  if (env.routerRegion !== undefined || isSelfHosted(env)) return null;
+  if (env.routerRegion !== undefined || !env.routing.hasRegions(env)) return null;
   const group = groupOf(tenant);
   const { race } = layoutOf(group);
   const slots = knownSlots(group);

@@ -7,6 +7,7 @@ import type { Deadline } from './deadline.ts';
 import type { LeaderHint } from './group.ts';
 import type { Via } from './nearest.ts';
 import type { RequestTimer } from './request-timer.ts';
+import type { Refusal } from './routing.ts';
 
 export interface GroupRequest extends MemberCall {
   readonly deadline: Deadline;
@@ -42,13 +43,7 @@ export interface Served {
   readonly membersMs: number;
 }
 
-export interface Refused {
-  readonly ok: false;
-  readonly error: EtcdErrorName;
-  /** True only for a write that may or may not have been applied, now or later. */
-  readonly outcomeUnknown: boolean;
-  readonly detail: string;
-  readonly servedBy: Server | undefined;
+export interface Refused extends Refusal {
   /** Set with the Compacted error, if a member reported it. */
   readonly compactRevision?: number;
   /** Set with the RateLimited error, if a member reported it. */

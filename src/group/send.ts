@@ -6,37 +6,23 @@
  * request in flight, so it never sends a write again (consensus-rules.md 1).
  */
 
-import { isDiskFull, measurePath } from '../common/cluster/disk.ts';
-import { nodeList } from '../common/cluster/node-list.ts';
 import type { Server } from '../common/gen/member_pb.js';
-import type { EtcdErrorName } from '../common/protocol/errors.ts';
-import { pingTimeoutMs } from '../common/protocol/limits.ts';
 import { memberPaths } from '../common/protocol/member.ts';
 import { mayBeOutdated } from '../common/protocol/outdated-refusals.ts';
 import { rateBucketOf } from '../common/protocol/rate-buckets.ts';
 import { steadyMs } from '../common/runtime/clock.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
-import { abortAfter } from '../common/util/abort-after.ts';
 import { awaitReply, callMember, send } from './call.ts';
 import { counters } from './counters.ts';
-import { isCutOff, wasCutOff } from './cut-off.ts';
 import { isExpired, remainingMs } from './deadline.ts';
 import { type Group, groupOf, type LeaderHint, recordServed } from './group.ts';
 import { pingAfterMs } from './hedge-timer.ts';
-import { InFlightCounter } from './in-flight.ts';
 import { learnFromReply } from './layout.ts';
 import { sendToNearby, viaOf } from './nearby-reads.ts';
 import type { Via } from './nearest.ts';
 import { noSuchTenantDetail } from './post.ts';
 import { isRateLimited, recordRateLimit, rejectAfterDelay } from './rate.ts';
 import { RequestTimer } from './request-timer.ts';
-import {
-  type GroupRequest,
-  type GroupResult,
-  type InFlight,
-  type Refused,
-  refused,
-} from './result.ts';
+import { type GroupRequest, type GroupResult, type InFlight, refused } from './result.ts';
 import { LeaderSearch } from './search.ts';
 
 export async function sendToLeader(request: GroupRequest): Promise<GroupResult> {
@@ -48,7 +34,7 @@ export async function sendToLeader(request: GroupRequest): Promise<GroupResult> 
     hint === null ||
     isExpired(deadline, startedMs) ||
     !canSendDirectly(request, group, hint) ||
-    isWriteBlockedByDisk(request)
+    env.routing.isBlockedByDisk(request)
   ) {
     timer.stop();
     return sendToGroup(request);
@@ -118,11 +104,12 @@ export async function sendToGroup(
   request: GroupRequest,
   inFlight?: InFlight,
 ): Promise<GroupResult> {
+  const { routing } = request.env;
   const group = groupOf(request.tenant);
   const counted = request.isFollowUp ? null : rateBucketOf(request.op);
   if (!inFlight && counted !== null && isRateLimited(group, counted))
     return rejectAfterDelay(request.deadline);
-  if (!inFlight && isWriteBlockedByDisk(request)) return refused('DiskFull', false, '');
+  if (!inFlight && routing.isBlockedByDisk(request)) return refused('DiskFull', false, '');
   const via = inFlight ? 'leader' : viaOf(request, group);
   const result = await (via === 'leader'
     ? searchForLeader(request, group, inFlight)
@@ -137,7 +124,7 @@ export async function sendToGroup(
   if (result.error === 'TenantDeleted' && result.detail !== noSuchTenantDetail)
     group.isDeleted = true;
   if (counted !== null) recordRateLimit(group, result, counted);
-  return request.env.DATA_FILES ? attributeToFullDisk(request, result) : result;
+  return routing.explainFailure(request, result);
 }
 
 async function sendVia(
@@ -161,57 +148,9 @@ async function searchForLeader(
 ): Promise<GroupResult> {
   // Unless other nodes have to be probed, the request is sent synchronously. The simulator relies
   // on that.
-  const isLeaderSuspected = !inFlight && (group.hint?.suspect ?? wasCutOff());
-  const isUnreachable = isLeaderSuspected && hasNoReachableLeader(request);
+  const isUnreachable =
+    !inFlight && request.env.routing.cannotReachLeader(request, group.hint?.suspect);
   if (isUnreachable && (await isUnreachable))
     return refused('NoLeader', false, 'all other nodes are unreachable; nothing was proposed');
   return new LeaderSearch(request, group, inFlight).run();
-}
-
-/** Whether the request needs a leader and this node is cut off from all others. */
-function hasNoReachableLeader({
-  env,
-  tenant,
-  kind,
-  deadline,
-}: GroupRequest): boolean | Promise<boolean> {
-  // A request with less time left times out before the probe would finish.
-  if (kind === 'serializable' || remainingMs(deadline) <= pingTimeoutMs) return false;
-  return isCutOff(env, tenant);
-}
-
-/** A member that cannot even open its database causes these errors. */
-const possibleDiskErrors: ReadonlySet<string> = new Set<EtcdErrorName>([
-  'NoLeader',
-  'OutcomeUnknown',
-  'Timeout',
-]);
-
-const diskCheckTimeoutMs = 250;
-/** Each check takes a connection, and thousands of writes may fail together. */
-const diskChecksMax = 4;
-const diskChecks = perIsolate(() => new InFlightCounter(diskCheckTimeoutMs));
-
-/** All members of a standalone server share its disk, so the write need not be sent. */
-function isWriteBlockedByDisk({ env, tenant, kind }: GroupRequest): boolean {
-  return isDiskFull(tenant) && kind === 'write' && nodeList(env) === null;
-}
-
-/** Attributes a failed request to the full disk. An unknown outcome stays unknown. */
-async function attributeToFullDisk(
-  { env, tenant }: GroupRequest,
-  result: Refused,
-): Promise<Refused> {
-  const { DATA_FILES } = env;
-  const mayCheck = !isDiskFull(tenant) && diskChecks().count(steadyMs()) < diskChecksMax;
-  // A commit may have failed because the disk has filled up since the last measurement.
-  if (DATA_FILES && result.error === 'OutcomeUnknown' && mayCheck)
-    await abortAfter(diskCheckTimeoutMs, (signal) =>
-      DATA_FILES.fetch(`http://files${measurePath}`, { signal }),
-    )
-      .catch(() => {})
-      .finally(diskChecks().begin(steadyMs()));
-  if (!isDiskFull(tenant) || !possibleDiskErrors.has(result.error)) return result;
-  if (!result.outcomeUnknown && nodeList(env) === null) return refused('DiskFull', false, '');
-  return { ...result, detail: `this node's disk is full. ${result.detail}`.trimEnd() };
 }

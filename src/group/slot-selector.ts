@@ -7,7 +7,6 @@
  * of one tenant run concurrently, so a request replaces another one's hint only if it knows more.
  */
 
-import { furtherSlots, reachableFirst } from '../common/cluster/node-list.ts';
 import { Redirect_Reason } from '../common/gen/member_pb.js';
 import { foundingSlots } from '../common/protocol/limits.ts';
 import type { MemberResult } from './call.ts';
@@ -174,10 +173,10 @@ export class SlotSelector {
     const { group, members, successors } = this;
     const { env, tenant } = this.request;
     const known = members.length > 0 ? members : foundingSlots.slice(0, groupSize(env));
-    const fallbacks = this.isFound ? [] : [...foundingSlots, ...furtherSlots(env)];
+    const fallbacks = this.isFound ? [] : [...foundingSlots, ...env.routing.furtherSlots(env)];
     const all = [...successors, ...known, ...fallbacks].filter((slot) => slot !== from);
     const unresponsive = new Set(all.filter((slot) => isUnresponsive(group, slot)));
-    return this.byLastCalled(reachableFirst(env, tenant, all, unresponsive));
+    return this.byLastCalled(env.routing.reachableFirst(env, tenant, all, unresponsive));
   }
 
   /** Slots that this request has not called come first, then the least recently called ones. */

@@ -3,12 +3,6 @@
  * without a member reports that.
  */
 
-import {
-  furtherSlots,
-  isOnRemovedNode,
-  nodeList,
-  nodeNameOf,
-} from '../common/cluster/node-list.ts';
 import { locationHints, slotsInRegion } from '../common/placement/location-hints.ts';
 import { foundingSlots } from '../common/protocol/limits.ts';
 import {
@@ -63,7 +57,7 @@ export async function groupStatus(
   const first = known.length > 0 ? known : foundingSlots.slice(0, groupSize(env));
   let found = await queryTransitively(env, tenant, first, headers);
   // Some founding slot knows where the group is, unless they were all on a node that has just left.
-  const further = furtherSlots(env);
+  const further = env.routing.furtherSlots(env);
   const mayBeElsewhere = further.length > 0 || found.some((slotStatus) => 'error' in slotStatus);
   if (mayBeElsewhere && !found.some(isMember)) {
     const queried = new Set(found.map(({ place: slot }) => slot));
@@ -79,7 +73,7 @@ export async function groupStatus(
   const named = membersOf(found.filter(isMember));
   // A purged tenant's tombstones name its members forever, even after their nodes have left.
   if (named.length === 0 && found.some(hasDeletionTombstone))
-    found = found.filter(({ place: slot }) => !isOnRemovedNode(env, tenant, slot));
+    found = found.filter(({ place: slot }) => !env.routing.isOnRemovedNode(env, tenant, slot));
   // A member that has lost its storage is listed. A slot that the group has left is not, unless no
   // slot is a member.
   const members = found
@@ -128,7 +122,7 @@ export function replacedBy(status: GroupStatus): TenantId | undefined {
  * slot of a region, so the first one is a member or names the members. Later requests start at those.
  */
 export async function findInRegions(env: GroupEnv, tenant: TenantId): Promise<boolean> {
-  if (nodeList(env) !== null) return false;
+  if (env.routing.isCluster(env)) return false;
   const first = locationHints.flatMap((region) => slotsInRegion(region).slice(0, 1));
   const members = (await queryTransitively(env, tenant, first, {})).filter(isMember);
   const slot = leaderOf(members) ?? members[0]?.place;
@@ -183,7 +177,7 @@ export async function memberStatus(
   headers: HeadersInit,
 ): Promise<MemberStatus | Unreachable> {
   const unavailable = (error: string): Unreachable => {
-    const region = nodeNameOf(env, tenant, slot);
+    const region = env.routing.nodeNameOf(env, tenant, slot);
     return { place: slot, error, ...(region && { region }) };
   };
   const query = (admitted: GroupEnv) =>

@@ -26,9 +26,9 @@ const budget = perIsolate(() => ({ fullAtMs: Number.NEGATIVE_INFINITY }));
 
 /** Call this with each call that needs a quorum. It never throws, and nothing waits for it. */
 export function wakeQuorum(env: GroupEnv, tenant: TenantId, called: number): void {
-  const { platform, isOwnWorker } = configOf(env);
+  const { isOwnWorker } = configOf(env);
   // Background work is in no hurry, and has few connections.
-  if (platform === 'self-hosted' || env.subrequests) return;
+  if (!env.routing.hasRegions(env) || env.subrequests) return;
   const group = groupOf(tenant);
   const nowMs = steadyMs();
   const first = contactOf(group, called);

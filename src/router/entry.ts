@@ -5,11 +5,11 @@ import {
   configOf,
   lacksFlag,
   oldDateProblem,
-  ownEnv,
   perEnv,
   warnOnce,
   withConfig,
 } from '../common/settings/config.ts';
+import { ownEnv } from '../entrypoints/config.ts';
 import { createRouter } from './app.ts';
 import type { RouterOptions } from './env.ts';
 import { framedOf } from './http/framed-request.ts';

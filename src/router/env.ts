@@ -24,6 +24,9 @@ export interface RouterEnv extends ControlEnv {
   readonly QUORATE_OLD_KV?: KVNamespace;
 }
 
+/** The env that the runtime passes to an entry point. */
+export type WorkerEnv = Omit<RouterEnv, 'routing'>;
+
 /** A tenant's name, or its ID. */
 export type OnlyTenant = string | { readonly id: string };
 

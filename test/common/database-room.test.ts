@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { databaseRoom } from '../../src/common/cluster/database-room.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { NoFiles } from '../../src/common/protocol/not-sent.ts';
-import { stubOf } from '../../src/common/runtime/stubs.ts';
+import { stubOf } from '../../src/self-hosted/stubs.ts';
 import { beginIsolate } from '../support/isolate.ts';
 
 /** Slot 1 calls the other founding slots. */

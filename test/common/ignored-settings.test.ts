@@ -2,7 +2,7 @@
 import { beforeEach, expect, it, vi } from 'vitest';
 import { variablesHelp } from '../../cli/settings.ts';
 import { devVariables } from '../../scripts/dev/variables.ts';
-import { ownEnv } from '../../src/common/settings/config.ts';
+import { readEnv } from '../../src/common/settings/config.ts';
 import { noDestination } from '../../src/control/backups/storage.ts';
 import { beginIsolate } from '../support/isolate.ts';
 
@@ -23,14 +23,14 @@ it.each([
   const env = { QUORATE_PREFIXED_ONLY: 'true', ...prefixed };
   for (const name of bare.split(' '))
     Object.defineProperty(env, name, { enumerable: true, get: () => expect.unreachable(name) });
-  ownEnv(env);
+  readEnv(env);
   expect(warn.mock.calls.map(([text]) => text.split(' ')[0]).join(' ')).toBe(warned);
 });
 
 it('a message names the variables that the deployment reads', () => {
-  ownEnv({ QUORATE_PREFIXED_ONLY: 'true' });
+  readEnv({ QUORATE_PREFIXED_ONLY: 'true' });
   expect(noDestination()).toMatch(/ QUORATE_BACKUP_TO, .* QUORATE_BACKUPS$/);
-  ownEnv({});
+  readEnv({});
   expect(noDestination()).toMatch(/ BACKUP_TO, .* BACKUPS$/);
 });
 

@@ -1,7 +1,7 @@
 /** The settings of a Worker without the binding RAFT_NODE. test/e2e/no-binding.test.ts runs one. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { worker } from '../../src/common/runtime/own-export.ts';
-import { configOf, ownEnv } from '../../src/common/settings/config.ts';
+import { configOf, readEnv } from '../../src/common/settings/config.ts';
 import { beginIsolate } from '../support/isolate.ts';
 
 beforeEach(() => {
@@ -19,7 +19,7 @@ it.each([
   [{ QUORATE_PREFIXED_ONLY: 'false' }, 'API_TOKEN'],
   [{ RAFT_NODE: {} }, 'API_TOKEN'],
 ])('with %j, the token is %s', (env, name) => {
-  expect(configOf(ownEnv({ ...env, API_TOKEN: 'theirs' })).tokenName).toBe(name);
+  expect(configOf(readEnv({ ...env, API_TOKEN: 'theirs' })).tokenName).toBe(name);
 });
 
 it.each([
@@ -29,7 +29,7 @@ it.each([
   [{ BACKUPS: {}, QUORATE_PREFIXED_ONLY: 'true' }, []],
 ])('with %j, the log names %j', (env, names) => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  ownEnv(env);
+  readEnv(env);
   expect(warn.mock.calls.flat()).toEqual(
     names.map(
       (name) => `${name} is ignored because RAFT_NODE is not bound; rename it to QUORATE_${name}`,

@@ -1,4 +1,5 @@
 /** When a stub is reused. */
+
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { ReusedStubs } from '../../src/common/runtime/reused-stubs.ts';
@@ -7,6 +8,7 @@ import { send } from '../../src/group/call.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { ping } from '../../src/group/hedge-timer.ts';
 import { RequestTimer } from '../../src/group/request-timer.ts';
+import { routing } from '../support/routing.ts';
 
 function setUp() {
   const clock = { nowMs: 0 };
@@ -45,7 +47,7 @@ it.each([
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const get = vi.fn(() => ({ fetch: async () => new Response() }));
-  const env = { SERVING_SINCE, RAFT_NODE: { get, idFromName: String } } as never;
+  const env = { SERVING_SINCE, RAFT_NODE: { get, idFromName: String }, routing } as never;
   const call = {
     env,
     tenant: 'a' as TenantId,
@@ -65,7 +67,7 @@ it.each([
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const get = vi.fn(() => ({ fetch: async () => new Response() }));
-  const env = { SERVING_SINCE: '1', RAFT_NODE: { get, idFromName: String } } as never;
+  const env = { SERVING_SINCE: '1', RAFT_NODE: { get, idFromName: String }, routing } as never;
   const client = {
     signal: new AbortController().signal,
     timer: new RequestTimer({ isShared: true }),

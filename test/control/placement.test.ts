@@ -8,10 +8,11 @@ import {
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { desiredVoters, type Health } from '../../src/control/placement.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
+import { routing } from '../support/routing.ts';
 import { listOf } from './cluster.ts';
 
 test('a group with more voters than nodes keeps none on a removed node', () => {
-  const env = { NODE: '1', NODES: JSON.stringify({ ...listOf(3), version: 4, next: 5 }) };
+  const env = { routing, NODE: '1', NODES: JSON.stringify({ ...listOf(3), version: 4, next: 5 }) };
   const removed = slotOfJoined(4);
   const group = { voters: [1, 2, 3, 4, removed] };
   const voters = desiredVoters(
@@ -45,7 +46,7 @@ function* inputsFor(nodes: readonly number[]) {
 
 /** Returns the number of inputs, and the first ones that break a rule. */
 function enumerate(list: NodeList) {
-  const env = { NODE: '1', NODES: JSON.stringify(list) } as GroupEnv;
+  const env = { routing, NODE: '1', NODES: JSON.stringify(list) } as GroupEnv;
   const staying = list.nodes.filter(({ leaving }) => !leaving).map(({ number }) => number);
   const slotAt = (node: number) => newSlotAt(env, id, node);
   const inputs = [...inputsFor(list.nodes.map(({ number }) => number))];
@@ -100,7 +101,7 @@ test.each([
   [[], [1, 2, 4]],
   [[4], [1, 2, 3]],
 ])('a damaged voter moves to the free node, unless that is down (%j)', (downNodes, voters) => {
-  const env = { NODE: '1', NODES: JSON.stringify(listOf(4)) } as GroupEnv;
+  const env = { routing, NODE: '1', NODES: JSON.stringify(listOf(4)) } as GroupEnv;
   const health = {
     presumedLost: [3],
     downNodes: downNodes.map((slot) => nodeOf(env, id, slot) ?? 0),

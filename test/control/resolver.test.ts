@@ -1,4 +1,5 @@
 /** Finding a tenant's group after the router's ID for it has turned out to be wrong. */
+
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { memberPaths, type TenantId } from '../../src/common/protocol/member.ts';
 import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
@@ -14,6 +15,7 @@ import { acceptSockets, socketOf } from '../sim/client-socket.ts';
 import { makeUnreadable } from '../sim/damage.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { routing } from '../support/routing.ts';
 
 describe('the verdict on a refused request', () => {
   const selectors = { name: { name: 'acme' }, id: 'id', fixed: 'fixed' } as const;
@@ -180,7 +182,11 @@ it('unknown names do not evict known ones', { tags: 'long' }, async () => {
   rememberId(unwrittenRecord('acme', 1, {}).tenant);
   // This deployment has no registry, which its slots report at once.
   const fetch = async () => Response.json({ born: false, voters: [], learners: [] });
-  const env = { MEMBERS: '1', RAFT_NODE: { idFromName: String, get: () => ({ fetch }) } as never };
+  const env = {
+    MEMBERS: '1',
+    routing,
+    RAFT_NODE: { idFromName: String, get: () => ({ fetch }) } as never,
+  };
   for (let count = 0; count < 10_000; count++) await idOf(env, `unknown${count}`);
   expect(cachedIdOf(env, 'acme')).toBe('acme');
 });

@@ -1,4 +1,5 @@
 /** How many members a tenant has on a single node, and how it grows when more nodes join. */
+
 import { beforeEach, expect, it } from 'vitest';
 import { adoptList, type NodeList } from '../../src/common/cluster/node-list.ts';
 import type { MemberStatus, TenantId } from '../../src/common/protocol/member.ts';
@@ -12,6 +13,7 @@ import { groupSize } from '../../src/group/env.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { routing } from '../support/routing.ts';
 
 function nodesOf(count: number, ring = count, version = 1): NodeList {
   const numbers = Array.from({ length: count }, (_, at) => at + 1);
@@ -24,7 +26,7 @@ function nodesOf(count: number, ring = count, version = 1): NodeList {
 }
 
 const envOf = (list: NodeList, vars: Partial<RouterEnv> = {}) =>
-  ({ NODES: JSON.stringify(list), NODE: '1', MEMBERS: '', ...vars }) as RouterEnv;
+  ({ NODES: JSON.stringify(list), NODE: '1', MEMBERS: '', routing, ...vars }) as RouterEnv;
 
 beforeEach(beginIsolate);
 
@@ -47,7 +49,7 @@ it.each([
 });
 
 it.each([
-  ['Cloudflare without the variable', {} as RouterEnv, 3],
+  ['Cloudflare without the variable', { routing } as RouterEnv, 3],
   ['one node', envOf(nodesOf(1)), 1],
   ['two nodes', envOf(nodesOf(2, 1, 2)), 1],
   ['three nodes', envOf(nodesOf(3)), 3],

@@ -1,4 +1,5 @@
 /** The admission gate in virtual time, in front of a thread that each request occupies for a while. */
+
 import { create } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { nodeLoad } from '../../src/common/cluster/node-load.ts';
@@ -19,6 +20,7 @@ import { RequestTimer } from '../../src/group/request-timer.ts';
 import { type GroupRequest, type GroupResult, refused } from '../../src/group/result.ts';
 import { sendPrepared } from '../../src/group/send-prepared.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { routing } from '../support/routing.ts';
 
 const [key, rangeEnd] = [Uint8Array.of(1), Uint8Array.of(2)];
 /** The concurrent puts of one tenant share their cost, as they share a sync. */
@@ -65,7 +67,7 @@ beforeEach(() => {
   beginIsolate();
   otherMs = () => 0;
   linkMs = 0;
-  [env, pending, reached] = [{ SERVING_SINCE: '1' } as unknown as GroupEnv, [], 0];
+  [env, pending, reached] = [{ SERVING_SINCE: '1', routing } as unknown as GroupEnv, [], 0];
 });
 afterEach(() => {
   vi.useRealTimers();
@@ -315,7 +317,7 @@ describe('nothing is refused', () => {
   });
 
   it('on Cloudflare', async () => {
-    env = {} as GroupEnv;
+    env = { routing } as GroupEnv;
     void atOnce(1_000, () => call('a', 'list'));
     expect([reached, vi.getTimerCount()]).toEqual([1_000, 0]);
   });

@@ -1,4 +1,5 @@
 /** The runtime cannot end a framed request whose client has disconnected, so the router does. */
+
 import { expect, it, vi } from 'vitest';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
@@ -9,6 +10,7 @@ import { emptyCommand } from '../../src/group/hedge-timer.ts';
 import { RequestTimer } from '../../src/group/request-timer.ts';
 import { sendPrepared } from '../../src/group/send-prepared.ts';
 import { FramedRequest } from '../../src/router/http/framed-request.ts';
+import { routing } from '../support/routing.ts';
 
 function setUp(name: string) {
   const tenant = name as TenantId;
@@ -18,7 +20,7 @@ function setUp(name: string) {
     signal?.addEventListener('abort', reply.reject);
     return reply.promise;
   });
-  const env = { RAFT_NODE: { get: () => ({ fetch }), idFromName: String } } as never;
+  const env = { RAFT_NODE: { get: () => ({ fetch }), idFromName: String }, routing } as never;
   const group = groupOf(tenant);
   group.hint = { slot: 1, term: 1n, suspect: false, slots: [1, 2, 3] };
   const caller = {

@@ -1,4 +1,5 @@
 /** How many connections a router opens to a node that is short of files. */
+
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { recordSpareFiles, spareFiles } from '../../src/common/cluster/spare-files.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
@@ -9,12 +10,14 @@ import { groupOf } from '../../src/group/group.ts';
 import { connectionsToNode, localWatchSlot } from '../../src/group/node-connections.ts';
 import { platformFault } from '../../src/group/platform-errors.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { routing } from '../support/routing.ts';
 
 const tenant = 'default' as TenantId;
 const nodes = [1, 2, 3].map((number) => ({ number, name: `n${number}`, url: '' }));
 const ring = nodes.map(({ number }) => ({ node: number, since: 1 }));
 const hang = vi.fn(() => new Promise<Response>(() => {}));
 const env = {
+  routing,
   NODES: JSON.stringify({ version: 1, next: 4, ring, nodes }),
   NODE: '1',
   NETWORK: { fetch: hang },

@@ -6,6 +6,7 @@ import { MemberListResponseSchema } from '../../src/common/gen/cluster_pb.js';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { memberStub } from '../../src/group/post.ts';
 import { createRouter } from '../../src/router/app.ts';
+import { routing } from '../support/routing.ts';
 import { failure, fakeMembers, isolateWithLeader, respondWith } from './support/members.ts';
 
 const app = createRouter();
@@ -89,7 +90,7 @@ test('a slot is created in the location that LOCATION_HINTS specifies', () => {
     get: (_: string, option: unknown) => options.push(option),
   } as unknown as DurableObjectNamespace;
   for (const slot of [1, 2])
-    memberStub({ RAFT_NODE, LOCATION_HINTS: '2=enam' }, defaultTenant, slot);
+    memberStub({ RAFT_NODE, routing, LOCATION_HINTS: '2=enam' }, defaultTenant, slot);
   expect(options).toEqual([
     { retry: { maxRetries: 0 }, locationHint: 'wnam' },
     { retry: { maxRetries: 0 }, locationHint: 'enam' },
@@ -111,7 +112,7 @@ test('without LOCATION_HINTS, slots are created near the first request', async (
   } as unknown as DurableObjectNamespace;
   const request = new Request('http://a/v1/kv/a?timeout=100ms');
   Object.defineProperty(request, 'cf', { value: { continent: 'EU', longitude: '2.35' } });
-  await createRouter().fetch(request, { RAFT_NODE, OPEN_DEFAULT: 'true' });
+  await createRouter().fetch(request, { RAFT_NODE, routing, OPEN_DEFAULT: 'true' });
   expect(hints.get('default/1')).toBe('weur');
   expect(hintHeaders[0]).toBe('1=weur,2=eeur,3=enam,4=weur,5=eeur');
 });

@@ -3,6 +3,7 @@
  * Tenants are isolated from each other. The tests iterate over the router's route table and all /v3
  * RPCs, so they cover a new route automatically.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { rpcs } from '../../src/common/etcd/rpcs.ts';
@@ -12,6 +13,7 @@ import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';
 import { beginIsolate, cacheLeaderHint } from '../support/isolate.ts';
+import { routing } from '../support/routing.ts';
 import { withReports } from './support/reports.ts';
 import { nameOf, type Sample, sampleOf, setup } from './support/route-samples.ts';
 import { Group } from './watch/group.ts';
@@ -57,7 +59,7 @@ async function createWorld(isShared: boolean): Promise<World> {
     return withReports(group.env).RAFT_NODE.get(id);
   };
   const RAFT_NODE = { idFromName: (name: string) => name, get } as never;
-  const env = { API_TOKEN: 's3cret', OPEN_TENANTS: 'true', MEMBERS: '3', RAFT_NODE };
+  const env = { API_TOKEN: 's3cret', OPEN_TENANTS: 'true', MEMBERS: '3', RAFT_NODE, routing };
   const issue = async (tenant: string) => {
     const init = { method: 'POST', headers: operator, body: '{"scope":"admin"}' };
     const response = await app.request(`/t/${tenant}/v1/tokens`, init, env);

@@ -1,4 +1,5 @@
 /** The router and three members that share one isolate's memory budget, in virtual time. */
+
 import { beforeEach, describe, expect, it } from 'vitest';
 import { memoryBudget, type StageName } from '../../src/common/memory/budget.ts';
 import { Share } from '../../src/common/memory/share.ts';
@@ -11,6 +12,7 @@ import type { Cluster, Instance } from '../sim/cluster.ts';
 import { get, hashAt, put, putOp, sendUntilServed, startCluster } from '../sim/support.ts';
 import { runOnClockOf } from '../sim/virtual-clock.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { routing } from '../support/routing.ts';
 
 const app = createRouter();
 const value = 'x'.repeat(300_000);
@@ -49,6 +51,7 @@ async function callMember(name: string, url: string, init: RequestInit): Promise
 
 const env = {
   OPEN_DEFAULT: 'true',
+  routing,
   RAFT_NODE: {
     idFromName: (name: string) => name,
     get: (name: string) => ({

@@ -8,13 +8,12 @@
  * once its object has crashed.
  */
 import { RecentMap } from '../util/recent-map.ts';
-
-type MemberStub = Pick<DurableObjectStub, 'fetch'>;
+import type { MemberStub, StubPool } from './stubs.ts';
 
 const idleMsMax = 100;
 const stubsMax = 256;
 
-export class ReusedStubs {
+export class ReusedStubs implements StubPool {
   private readonly now: () => number;
   /** By the object's slot or name. Null while the stub is in use, and after it has failed. */
   private readonly idle = new RecentMap<

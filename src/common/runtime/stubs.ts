@@ -1,31 +1,10 @@
-/**
- * Stubs for members' objects, used by the router and by other members. An object may be on another
- * node (nodes.ts).
- */
+/** Stubs for members' objects, used by the router and by other members. */
 
-import { databaseRoom } from '../cluster/database-room.ts';
-import { isDiskExhausted } from '../cluster/disk.ts';
-import { nodeOf, suffixOf } from '../cluster/node-list.ts';
-import { nodeLoad } from '../cluster/node-load.ts';
-import {
-  misdirectedStatus,
-  type NodesEnv,
-  nodeHeaders,
-  otherNode,
-  probeNode,
-  recordResponse,
-} from '../cluster/nodes.ts';
-import { recordSpareFiles } from '../cluster/spare-files.ts';
 import { namespaceFor } from '../placement/jurisdiction.ts';
 import { type LocationHint, locationOptions } from '../placement/location-hints.ts';
-import { foundingSlots } from '../protocol/limits.ts';
-import { isDefaultId, memberName, systemTenant, type TenantId } from '../protocol/member.ts';
-import { NoFiles, NotSent } from '../protocol/not-sent.ts';
-import { configOf, type ServerVariables } from '../settings/config.ts';
+import type { TenantId } from '../protocol/member.ts';
+import type { ServerVariables } from '../settings/config.ts';
 import { RecentMap } from '../util/recent-map.ts';
-import { dateMs, steadyMs } from './clock.ts';
-import { perIsolate } from './isolate.ts';
-import type { ReusedStubs } from './reused-stubs.ts';
 
 export interface ObjectsEnv extends ServerVariables {
   readonly RAFT_NODE: DurableObjectNamespace;
@@ -33,66 +12,26 @@ export interface ObjectsEnv extends ServerVariables {
 
 export type MemberStub = Pick<DurableObjectStub, 'fetch'>;
 
+/** Stubs that belong to one invocation, and that its calls may use again. */
+export interface StubPool {
+  stubOf(object: string, create: () => MemberStub): MemberStub;
+}
+
 /** The runtime's own retries would send a write twice and hide failures from the caller. */
 const noRetries: DurableObjectNamespaceGetDurableObjectOptions = { retry: { maxRetries: 0 } };
 
-/**
- * Each attempt needs a new stub, because a stub stays broken after most exceptions. With
- * `probesFirst`, a call to a node that is down throws NotSent. Raft messages do not need that
- * guarantee.
- */
-export function stubOf(
-  env: NodesEnv,
+/** Each attempt needs a new stub, because a stub stays broken after most exceptions. */
+export function objectStub(
+  env: ObjectsEnv,
   tenant: TenantId,
-  slot: number,
+  name: string,
   hint: LocationHint | null,
-  probesFirst = false,
-  reused?: ReusedStubs,
 ): MemberStub {
-  const node = nodeOf(env, tenant, slot);
-  const name = memberName(tenant, slot);
-  if (node !== null && node !== configOf(env).node) return remoteStub(env, node, name, probesFirst);
   const objects = namespaceFor(env.RAFT_NODE, tenant);
-  const object = name + suffixOf(env, tenant, slot);
-  const create = () =>
-    objects.get(
-      idOf(env, objects, object),
-      hint === null ? noRetries : { ...noRetries, ...locationOptions(hint) },
-    );
-  const plain = reused ? reused.stubOf(object, create) : create();
-  const stub = isDiskExhausted() ? withFailureBackoff(plain, name) : plain;
-  const room = databaseRoom();
-  if (!room.isLimited || room.isInMemory(object)) return stub;
-  // Health checks need the registry and the default tenant.
-  const isNewWork = probesFirst && tenant !== systemTenant && !isDefaultId(tenant);
-  // A new group opens all of its founding slots, whatever its size.
-  const peers = (node === null ? foundingSlots : []).flatMap((peer) =>
-    peer === slot ? [] : memberName(tenant, peer),
+  return objects.get(
+    idOf(env, objects, name),
+    hint === null ? noRetries : { ...noRetries, ...locationOptions(hint) },
   );
-  const fetch = async (url: string, init?: RequestInit): Promise<Response> => {
-    const response = await room.wake(object, isNewWork ? peers : null, () => stub.fetch(url, init));
-    if (response) return response;
-    // In a cluster, a member on another node may serve the request.
-    throw node === null ? new NoFiles() : new NotSent(new NoFiles().message);
-  };
-  return { fetch: fetch as MemberStub['fetch'] };
-}
-
-const failedForMs = 30_000;
-/** When the last call to each object has failed while the disk had no space at all. */
-const failedAt = perIsolate(() => new Map<string, number>());
-
-/** Without any space, workerd cannot open a database, and logs a stack trace for each attempt. */
-function withFailureBackoff(stub: MemberStub, name: string): MemberStub {
-  const fetch = async (url: string, init?: RequestInit): Promise<Response> => {
-    if (steadyMs() - (failedAt().get(name) ?? Number.NEGATIVE_INFINITY) < failedForMs)
-      throw new NotSent('the disk is full');
-    return stub.fetch(url, init).catch((error: unknown) => {
-      if (!init?.signal?.aborted) failedAt().set(name, steadyMs());
-      throw error;
-    });
-  };
-  return { fetch: fetch as MemberStub['fetch'] };
 }
 
 const idsMax = 1_000;
@@ -100,7 +39,7 @@ const idsMax = 1_000;
 const ids = new WeakMap<object, RecentMap<string, DurableObjectId>>();
 
 /** The name contains the tenant's ID, which determines the jurisdiction of `objects`. */
-function idOf({ RAFT_NODE }: NodesEnv, objects: DurableObjectNamespace, name: string) {
+function idOf({ RAFT_NODE }: ObjectsEnv, objects: DurableObjectNamespace, name: string) {
   const known = ids.get(RAFT_NODE)?.get(name);
   if (known !== undefined) return known;
   const id = objects.idFromName(name);
@@ -109,38 +48,6 @@ function idOf({ RAFT_NODE }: NodesEnv, objects: DurableObjectNamespace, name: st
 }
 
 /** Identifies the namespace, even if instrumentation wraps its binding anew for each request. */
-export function namespaceIdOf(env: NodesEnv): string {
+export function namespaceIdOf(env: ObjectsEnv): string {
   return String(idOf(env, env.RAFT_NODE, 'deployment'));
-}
-
-function remoteStub(
-  env: NodesEnv,
-  number: number,
-  member: string,
-  probesFirst: boolean,
-): MemberStub {
-  const fetch = async (url: string, init: RequestInit = {}): Promise<Response> => {
-    const node = otherNode(env, number);
-    let isFull = false;
-    if (probesFirst) await probeNode(node);
-    const headers = new Headers(init.headers);
-    for (const [name, value] of Object.entries(node.headers)) headers.set(name, value);
-    headers.set(nodeHeaders.member, member);
-    try {
-      const response = await node.service.fetch(url, { ...init, headers });
-      recordResponse(number, dateMs());
-      nodeLoad().recordReport(number, response.headers.get(nodeHeaders.load));
-      recordSpareFiles(number, response.headers.get(nodeHeaders.spareFiles));
-      if (response.status !== misdirectedStatus) return response;
-      isFull = response.headers.has(nodeHeaders.diskFull);
-    } catch (error) {
-      recordResponse(number, null);
-      throw error;
-    }
-    if (isFull) throw new NotSent(`the disk of node ${node.name} is full`);
-    throw new NotSent(
-      `node ${node.name} does not host ${member}, or has too few open files left for it`,
-    );
-  };
-  return { fetch: fetch as MemberStub['fetch'] };
 }

@@ -1,6 +1,7 @@
 /**
  * The only module that reads the variables of a Worker's `env`. Each entry point of the Worker calls
- * `ownEnv`, and passes on only its result, because the `env` may be that of an application.
+ * `readEnv`, usually through `ownEnv` (entrypoints/config.ts), and passes on only its result,
+ * because the `env` may be that of an application.
  */
 
 import { perIsolate } from '../runtime/isolate.ts';
@@ -175,7 +176,7 @@ const parsed = Symbol('config');
 const parseOwn = perEnv((env: object) => parse(env as Env, env));
 const noEnv = {};
 
-/** `env` must hold only Quorate's own names, as the result of `ownEnv` does. */
+/** `env` must hold only Quorate's own names, as the result of `readEnv` does. */
 export function configOf(env: object = noEnv): Config {
   return ((env as Env)[parsed] as Config | undefined) ?? parseOwn(env);
 }
@@ -264,7 +265,7 @@ const recentEnvs = perIsolate((): { given: [string, unknown][]; own: Env }[] => 
  * Returns Quorate's part of a Worker's `env`: its bindings and its configuration. The same values give
  * the same object. Logs each invalid setting once in each isolate.
  */
-export function ownEnv<Own extends object>(env: Own = noEnv as Own): Own {
+export function readEnv<Own extends object>(env: Own = noEnv as Own): Own {
   if (Object.hasOwn(env, parsed)) return env;
   const given: [string, unknown][] = [];
   for (const name of namesToRead(env as Env)) {

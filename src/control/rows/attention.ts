@@ -19,6 +19,7 @@ import {
   wasLimited,
 } from '../../common/reports/usage.ts';
 import { attentionReasons, type RegionRisk } from '../../common/responses/tenant.ts';
+import type { GroupEnv } from '../../group/env.ts';
 import { regionRisk } from '../../group/region-risk.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
 import { isPlaceholder } from './tenant-restore.ts';
@@ -78,7 +79,7 @@ function nodesBeforeReport(env: ListEnv, { tenant: { id, size }, founders }: Ten
  * is Unix time, and `isUnsaved` means that its backups fail.
  */
 export function attentionReasonsOf(
-  env: ListEnv,
+  env: GroupEnv,
   record: TenantRecord,
   usage: TenantUsage | undefined,
   nowMs: number,

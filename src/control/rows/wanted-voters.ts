@@ -13,7 +13,7 @@ import {
   systemTenant,
   type TenantId,
 } from '../../common/protocol/member.ts';
-import { groupSize } from '../../group/env.ts';
+import { type GroupEnv, groupSize } from '../../group/env.ts';
 import { hasServed, type TenantRecord } from './record.ts';
 
 /** A number of voters, `keep` for the current number, or `automatic` if nobody has chosen a size. */
@@ -50,7 +50,7 @@ export function votingNodes(env: ListEnv, id: TenantId, group: Members): number[
   return nodes.filter((node) => has(node, group.voters) || !has(node, group.learners));
 }
 
-export function wantedVoters(env: ListEnv, id: TenantId, source: SizeSource, group: Members) {
+export function wantedVoters(env: GroupEnv, id: TenantId, source: SizeSource, group: Members) {
   const { target, record, formerSize } = source;
   const [voters, limit] = [voterCount(group), votersMax(env)];
   const nodes = Math.max(1, votingNodes(env, id, group).length);

@@ -201,10 +201,10 @@ async function save(
   // Version 0.1.0 drops the job of a move that it does not understand.
   const hasLostJob = before.tenant.move !== undefined && before.due === null;
   // Regions mean nothing on a cluster of nodes, so there they are only recorded.
-  const hasRegions = nodeList(context.env) === null;
+  const isOutsideCluster = nodeList(context.env) === null;
   // Repeating these settings checks the group again, and repairs it.
   const checksReplicas =
-    hasRegions && patch.replicas !== undefined && tenant.replicas !== undefined;
+    isOutsideCluster && patch.replicas !== undefined && tenant.replicas !== undefined;
   const withReplicas = (after: TenantRecord) =>
     checksReplicas && !move && !before.isResizing ? withMove(before, after, 'replicas') : after;
   const setsRegions = patch.regions !== undefined;
@@ -218,10 +218,10 @@ async function save(
   const write = (after: TenantRecord) =>
     writeRecord(context, before, setsRegions ? withoutFormerRegions(after) : after, { audit });
   const after = { ...before, tenant, growsWithNodes };
-  const isOtherRegions = hasRegions && tenant.regions.join() !== before.tenant.regions.join();
+  const isOtherRegions = isOutsideCluster && tenant.regions.join() !== before.tenant.regions.join();
   if (isOtherRegions && setsRegions) return write(withMove(before, after, 'regions'));
   // The request runs the first step of a resize itself, so the job must not compete with it.
-  if (isOtherSize && hasRegions) {
+  if (isOtherSize && isOutsideCluster) {
     const resizing = withMove(before, after, 'size');
     return write(move?.reason === 'regions' ? resizing : { ...resizing, due: firstDue(tenant) });
   }

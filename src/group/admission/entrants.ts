@@ -1,14 +1,15 @@
 /** Decides which requests pass the gate, how much of a seat each takes, and how urgent each is. */
+
 import { fromBinary } from '@bufbuild/protobuf';
 import { nodeOf } from '../../common/cluster/node-list.ts';
 import { CommandSchema } from '../../common/gen/command_pb.js';
 import type { DeleteRangeRequest, TxnRequest } from '../../common/gen/rpc_pb.js';
 import { systemTenant } from '../../common/protocol/member.ts';
 import { rateBucketOf } from '../../common/protocol/rate-buckets.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
+import type { GroupEnv } from '../env.ts';
 import { groupOf } from '../group.ts';
 import type { MemberOp } from '../prepare.ts';
-import type { GroupRequest } from '../result.ts';
+import type { RoutedRequest } from '../routing.ts';
 import { isWideRead } from '../wide-reads.ts';
 import type { Entrant, Urgency } from './gate.ts';
 
@@ -20,17 +21,14 @@ const scanWeight = 64;
 /** A larger command is no release of a lock, and is not decoded. */
 const releaseBytesMax = 4_096;
 
-/**
- * Returns null for the service's own requests, and on Cloudflare. There, the clock hides CPU time, and routers
- * do not share the members' thread.
- */
+/** Returns null for the service's own requests. */
 export function entrantOf(
-  request: GroupRequest,
+  request: RoutedRequest<GroupEnv>,
   mayShare: boolean,
   isVital = false,
 ): Entrant | null {
   const { env, tenant, op, deadline } = request;
-  if (!isSelfHosted(env) || tenant === systemTenant || !rateBucketOf(op)) return null;
+  if (tenant === systemTenant || !rateBucketOf(op)) return null;
   return {
     tenant,
     weight: weightOf(request, mayShare),
@@ -40,7 +38,7 @@ export function entrantOf(
   };
 }
 
-function weightOf(request: GroupRequest, mayShare: boolean): number {
+function weightOf(request: RoutedRequest<GroupEnv>, mayShare: boolean): number {
   const { op, tenant } = request;
   if (isWideRead(request))
     return (

@@ -13,6 +13,7 @@ import { perIsolate } from '../../common/runtime/isolate.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import type { KeepAlive } from '../env.ts';
 import type { RequestTimer } from '../request-timer.ts';
+import type { Leave } from '../routing.ts';
 import { Lane } from './lane.ts';
 
 /** A tenant's small requests share calls and commits, so they also share a seat, up to this total weight. */
@@ -62,9 +63,6 @@ export interface Entrant {
   /** Called only if the request might have to wait. */
   urgency(): Urgency;
 }
-
-/** Frees a request's share of its seat. */
-export type Leave = (hasTimedOut: boolean) => void;
 
 interface Seat {
   readonly flow: Flow;

@@ -30,12 +30,10 @@ import {
 import type { Subrequests } from '../../common/runtime/subrequests.ts';
 import type { Connection, ConnectionListener } from '../../watch/session.ts';
 import type { Credentials } from '../credentials.ts';
-import { isCutOff } from '../cut-off.ts';
 import type { GroupEnv } from '../env.ts';
 import { groupOf, isDeleted, recordNoReply, unresponsiveAfterMs } from '../group.ts';
 import { hasLeader } from '../leader.ts';
 import { avoidMember, watchSlot } from '../nearest.ts';
-import { localWatchSlot } from '../node-connections.ts';
 import { isOutOfSubrequests } from '../platform-errors.ts';
 import { type GroupView, type MemberView, tickMs, viewOf } from './liveness.ts';
 import {
@@ -227,7 +225,8 @@ export class MemberConnection implements Connection {
 
   private async endIfCutOff(): Promise<void> {
     const { env, tenant } = this.options;
-    if ((await isCutOff(env, tenant)) && !this.isClosed) this.listener.failed('noLeader');
+    if ((await env.routing.isCutOff(env, tenant)) && !this.isClosed)
+      this.listener.failed('noLeader');
   }
 
   private async endIfLeaderless(): Promise<void> {
@@ -275,7 +274,7 @@ export class MemberConnection implements Connection {
   private openNearest(): Promise<OpenedSocket | null> | null {
     const { env, tenant, preferNearest } = this.options;
     const nearest = preferNearest && this.strandedTicks === null ? watchSlot(env, tenant) : null;
-    const slot = nearest ?? localWatchSlot(env, tenant);
+    const slot = nearest ?? env.routing.localWatchSlot(env, tenant);
     if (slot === null) return null;
     return openSocketAt(env, tenant, slot, nearOpenWithinMs).then((opened) => {
       if (!opened) avoidMember(tenant, slot);

@@ -11,7 +11,6 @@ import { anonymous } from '../credentials.ts';
 import { startDeadline, withTimeout } from '../deadline.ts';
 import type { GroupEnv } from '../env.ts';
 import { groupOf, unresponsiveAfterMs } from '../group.ts';
-import { lacksWatchFiles, waitForWatchFiles } from '../node-connections.ts';
 import { memberStub } from '../post.ts';
 import { sendToGroup } from '../send.ts';
 
@@ -46,10 +45,10 @@ export async function openMemberSocket(
     // A new isolate may only now have learned that the tenant has replicas.
     const learned = nearest ? null : await openNearest();
     if (learned) return learned;
-    if (lacksWatchFiles(env, tenant)) await waitForWatchFiles(env, tenant);
+    if (env.routing.lacksWatchFiles(env, tenant)) await env.routing.waitForWatchFiles(env, tenant);
     return openFirst(env, tenant, slots);
   }
-  if (lacksWatchFiles(env, tenant)) await waitForWatchFiles(env, tenant);
+  if (env.routing.lacksWatchFiles(env, tenant)) await env.routing.waitForWatchFiles(env, tenant);
   const opening = openSocketAt(env, tenant, hint.slot, openWithinMs);
   // Another isolate may have replaced this leader long ago. If it is only busy, the search confirms
   // it.

@@ -5,8 +5,8 @@
 
 import type { LocationHint } from '../../common/placement/location-hints.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
-import type { MemberName } from '../../common/protocol/member.ts';
-import { type MemberStub, type ObjectsEnv, stubOf } from '../../common/runtime/stubs.ts';
+import { type MemberName, memberName } from '../../common/protocol/member.ts';
+import { type MemberStub, type ObjectsEnv, objectStub } from '../../common/runtime/stubs.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
 import type { Counters } from '../counters.ts';
 import type { Founding, NodeLoad, Platform, SlotNote } from '../platform.ts';
@@ -94,7 +94,8 @@ export const cloudflareServices: NodeServices = {
 
 /** `npm start` uses this too, because it emulates Cloudflare. */
 export function cloudflareHosting({ env, name }: HostedMember): Hosting {
-  const stub: Hosting['stub'] = (slot, hint) => stubOf(env, name.tenant, slot, hint);
+  const stub: Hosting['stub'] = (slot, hint) =>
+    objectStub(env, name.tenant, memberName(name.tenant, slot), hint);
   return {
     services: cloudflareServices,
     isHostedHere: name.suffix === '',

@@ -8,9 +8,9 @@ import { nodeOf } from '../../common/cluster/node-list.ts';
 import type { NodesEnv } from '../../common/cluster/nodes.ts';
 import { type FilesReport, spareFiles } from '../../common/cluster/spare-files.ts';
 import { memberPaths } from '../../common/protocol/member.ts';
-import { stubOf } from '../../common/runtime/stubs.ts';
-import { configOf, ownEnv } from '../../common/settings/config.ts';
+import { configOf, readEnv } from '../../common/settings/config.ts';
 import { closeAllSockets } from '../member/open-sockets.ts';
+import { stubOf } from '../stubs.ts';
 
 export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
   override async fetch(request: Request): Promise<Response> {
@@ -29,7 +29,7 @@ export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
 
   /** Wakes one member at a time, so that client requests are served meanwhile. */
   private async resumeMembers(): Promise<void> {
-    const env = ownEnv(this.env);
+    const env = readEnv(this.env);
     for (const slot of await listLocalSlots(env)) {
       const node = nodeOf(env, slot.tenant, slot.place);
       if (node !== null && node !== configOf(env).node) continue;

@@ -32,14 +32,14 @@ import { reportedFilesMax, spareFiles } from '../../common/cluster/spare-files.t
 import { parseMemberName, type TenantId } from '../../common/protocol/member.ts';
 import { NotSent } from '../../common/protocol/not-sent.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
-import { stubOf } from '../../common/runtime/stubs.ts';
-import { configOf, ownEnv } from '../../common/settings/config.ts';
+import { configOf, readEnv } from '../../common/settings/config.ts';
+import { stubOf } from '../stubs.ts';
 
 const encoder = new TextEncoder();
 
 export class PeerDoorBase<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<Env> {
   override async fetch(request: Request): Promise<Response> {
-    const env = ownEnv(this.env);
+    const env = readEnv(this.env);
     const header = (name: keyof typeof nodeHeaders) => request.headers.get(nodeHeaders[name]) ?? '';
     const { clusterId, clusterSecret, clientUrl, node } = configOf(env);
     const secret = encoder.encode(clusterSecret);
@@ -89,7 +89,7 @@ export class PeerDoorBase<Env extends NodesEnv = NodesEnv> extends WorkerEntrypo
   }
 
   private respond(status: number, headers: Readonly<Record<string, string>> = {}): Response {
-    const all = { ...headers, [nodeHeaders.nodes]: encodeList(ownEnv(this.env)) };
+    const all = { ...headers, [nodeHeaders.nodes]: encodeList(readEnv(this.env)) };
     return new Response(null, { status, headers: all });
   }
 

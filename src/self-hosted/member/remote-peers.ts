@@ -16,10 +16,10 @@ import {
 } from '../../common/cluster/nodes.ts';
 import { type MemberName, memberPaths } from '../../common/protocol/member.ts';
 import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import { stubOf } from '../../common/runtime/stubs.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
 import { Link } from '../../node-do/network/link.ts';
+import { stubOf } from '../stubs.ts';
 import { PeerSocket, serveSocket } from './peer-sockets.ts';
 
 /** Keyed by the number of the other node. All members of a self-hosted node run in one isolate. */

@@ -8,6 +8,7 @@ import { quorateDriver } from '../../../client/entries/unstorage.ts';
 import { type Client, connect } from '../../../client/index.ts';
 import { defaultTenant, memberPaths } from '../../../src/common/protocol/member.ts';
 import { openStore } from '../../../src/embed/open-store.ts';
+import { ownEnv } from '../../../src/entrypoints/config.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
 import { memberStub } from '../../../src/group/post.ts';
 import { type Caller, call, env, reset, until } from '../../support/callers/worker.ts';
@@ -144,7 +145,7 @@ export async function callInLastTick({ ctx, db }: Caller, slot: number) {
   await db.put('timer', 1);
   const last = scheduler.wait(15);
   ctx.waitUntil(last);
-  void last.then(() => memberStub(env, defaultTenant, slot).fetch(memberPaths.status));
+  void last.then(() => memberStub(ownEnv(env), defaultTenant, slot).fetch(memberPaths.status));
 }
 
 /** Writes every third of 300 keys, and then reads them all. */

@@ -16,9 +16,13 @@ export interface Layer {
 const protobuf = ['@bufbuild/protobuf', '@bufbuild/protobuf/*'];
 const hono = ['hono', 'hono/*', 'valibot', '@valibot/to-json-schema'];
 
+/** Chooses the routing. The router's `fetch` handler and `openStore` are entry points too. */
+const choice = 'src/entrypoints/config.ts';
+
 const entry: Layer = {
   layers: [
     'src/entrypoints',
+    choice,
     'src/embed',
     'src/router',
     'src/control',
@@ -46,13 +50,13 @@ export const layers: Readonly<Record<string, Layer>> = {
   },
   // workerd:unsafe is used only to evict an object on request, while CHAOS is set.
   'src/router': {
-    layers: ['src/control', 'src/group', 'src/backup', 'src/watch', 'src/common'],
+    layers: [choice, 'src/control', 'src/group', 'src/backup', 'src/watch', 'src/common'],
     packages: [...hono, ...protobuf, '@noble/hashes/*', 'bcryptjs', 'jose', 'workerd:unsafe'],
     deterministic: false,
   },
   // The parts of `openStore`.
   'src/embed': {
-    layers: ['src/router', 'src/control', 'client', 'src/common'],
+    layers: [choice, 'src/router', 'src/control', 'client', 'src/common'],
     packages: ['cloudflare:workers', '@bufbuild/protobuf/wire'],
     deterministic: false,
   },
@@ -75,13 +79,25 @@ export const layers: Readonly<Record<string, Layer>> = {
       'src/group',
       'src/backup',
       'src/self-hosted/member',
+      'src/self-hosted',
       'src/common',
     ],
     packages: [...protobuf, 'cloudflare:workers'],
     deterministic: false,
   },
   'src/self-hosted/member': {
-    layers: ['src/node-do', 'src/common'],
+    layers: ['src/node-do', 'src/self-hosted', 'src/common'],
+    packages: [],
+    deterministic: false,
+  },
+  'src/self-hosted/routing': {
+    layers: ['src/group', 'src/self-hosted', 'src/common'],
+    packages: protobuf,
+    deterministic: false,
+  },
+  'src/self-hosted': { layers: ['src/common'], packages: [], deterministic: false },
+  [choice]: {
+    layers: ['src/group', 'src/self-hosted/routing', 'src/common'],
     packages: [],
     deterministic: false,
   },
@@ -188,12 +204,12 @@ const entryFiles: Readonly<Record<string, Layer>> = {
   // The entry point for Workers KV applications is a client of the router.
   'src/entrypoints/kv.ts': {
     ...entry,
-    layers: ['client', 'src/common/transfer', 'src/router', 'src/common'],
+    layers: [choice, 'client', 'src/common/transfer', 'src/router', 'src/common'],
   },
   // None of the Durable Object's layers can reach the router.
   'src/entrypoints/member.ts': {
     ...entry,
-    layers: ['src/control', 'src/node-do', 'src/self-hosted/member', 'src/common'],
+    layers: [choice, 'src/control', 'src/node-do', 'src/self-hosted/member', 'src/common'],
   },
 };
 

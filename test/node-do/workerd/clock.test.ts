@@ -2,7 +2,7 @@
 import { env, SELF } from 'cloudflare:test';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { MemberStatus } from '../../../src/common/protocol/member.ts';
-import { ownEnv, withConfig } from '../../../src/common/settings/config.ts';
+import { readEnv, withConfig } from '../../../src/common/settings/config.ts';
 import { waits } from '../../support/waits.ts';
 
 const base = 'http://quorate/t/set-back';
@@ -21,7 +21,7 @@ async function boot(): Promise<number> {
 it('a self-hosted member restarts if its clock is set back, because its timers fire late', {
   meta: { uncaught: ['the clock was set back'] },
 }, async () => {
-  const selfHosted = withConfig(ownEnv(env), { platform: 'self-hosted' });
+  const selfHosted = withConfig(readEnv(env), { platform: 'self-hosted' });
   // All test files share `env`.
   const added = Reflect.ownKeys(selfHosted).filter((key) => !(key in env));
   Object.assign(env, selfHosted);

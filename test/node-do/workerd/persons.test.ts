@@ -1,9 +1,11 @@
 /** The permissions of people who are authenticated by the platform's identity provider. */
+
 import { env } from 'cloudflare:test';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { beforeAll, expect, it } from 'vitest';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
+import { routing } from '../../support/routing.ts';
 
 const app = createRouter();
 const tenant = 'with-persons';
@@ -15,7 +17,7 @@ beforeAll(async () => {
   const { privateKey, publicKey } = await generateKeyPair('ES256');
   const JWT_KEYS = JSON.stringify({ keys: [{ ...(await exportJWK(publicKey)), alg: 'ES256' }] });
   const provider = { JWT_KEYS, JWT_ISSUER: 'https://login.example', JWT_AUDIENCE: 'quorate' };
-  const base = env as unknown as RouterEnv;
+  const base = { ...env, routing } as unknown as RouterEnv;
   own = { ...base, API_TOKEN: 's', OPEN_DEFAULT: 'false', OPEN_TENANTS: 'false', ...provider };
   sign = (quorate) =>
     new SignJWT({ sub: 'auth0|7', email: 'ann@example.com', quorate })

@@ -18,6 +18,7 @@ import { prepareTenantChange } from '../../../src/group/prepare.ts';
 import { sendPrepared } from '../../../src/group/send-prepared.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { evict } from '../../support/instances.ts';
+import { routing } from '../../support/routing.ts';
 
 const tenant = 'late-payer' as TenantId;
 
@@ -31,7 +32,12 @@ async function send(method: string, path: string, body?: string): Promise<number
 async function apply(revision: bigint, state: State): Promise<void> {
   const value = create(TenantSettingsSchema, { revision, state, tenantId: tenant });
   const deadline = startDeadline(null, steadyMs());
-  const context = { env: env as unknown as RouterEnv, tenant, credentials: operator, deadline };
+  const context = {
+    env: { ...env, routing } as unknown as RouterEnv,
+    tenant,
+    credentials: operator,
+    deadline,
+  };
   const result = await sendPrepared(context, prepareTenantChange({ case: 'applySettings', value }));
   expect(result).toMatchObject({ ok: true });
 }

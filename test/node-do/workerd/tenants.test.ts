@@ -16,9 +16,10 @@ import { startDeadline } from '../../../src/group/deadline.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { crashingAfter } from '../../support/crashing-env.ts';
+import { routing } from '../../support/routing.ts';
 import { waits } from '../../support/waits.ts';
 
-const own = { ...(env as unknown as RouterEnv), API_TOKEN: 's', OPEN_TENANTS: 'false' };
+const own = { ...(env as unknown as RouterEnv), routing, API_TOKEN: 's', OPEN_TENANTS: 'false' };
 const app = createRouter();
 const stubOf = (tenant: string, slot: number) =>
   own.RAFT_NODE.get(own.RAFT_NODE.idFromName(memberName(tenant, slot)));

@@ -2,6 +2,7 @@
  * A fake namespace of members, scripted per test: each member is a function from a decoded request
  * to a reply. The fake records every request, so that a test can also assert what was not sent.
  */
+import { routing } from '../../support/routing.ts';
 import '../../support/fixed-length-stream.ts';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, vi } from 'vitest';
@@ -103,7 +104,7 @@ export function fakeMembers(script: Script, vars: Partial<RouterEnv> = {}): Fake
     script,
     onOtherRequest: (name) =>
       name.startsWith('_system/') ? uninitializedStatus(name) : unknownPathResponse(),
-    env: { OPEN_DEFAULT: 'true', OPEN_TENANTS: 'true', ...vars, RAFT_NODE: namespace() },
+    env: { OPEN_DEFAULT: 'true', OPEN_TENANTS: 'true', ...vars, RAFT_NODE: namespace(), routing },
   };
   async function runScript(call: SentRequest): Promise<MemberReply> {
     const { op, mayPropose } = call.request;

@@ -37,6 +37,7 @@ import type { RouterEnv } from '../../../src/router/env.ts';
 import { cacheLeaderHint } from '../../support/isolate.ts';
 import { readMemberMessage } from '../../support/message.ts';
 import { Random } from '../../support/random.ts';
+import { routing } from '../../support/routing.ts';
 import type { ClientOp, LeaseOp, LockOp, ReadVia } from './plan.ts';
 import { compactionAt, outcomeOf, requestOf } from './requests.ts';
 import type { Simulation } from './simulation.ts';
@@ -296,6 +297,7 @@ export class Client {
     };
     return {
       RAFT_NODE: namespace as unknown as DurableObjectNamespace,
+      routing,
       MEMBERS: String(this.simulation.plan.shape.size),
     };
   }

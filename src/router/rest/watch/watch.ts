@@ -7,7 +7,6 @@
 import { NoFiles } from '../../../common/protocol/not-sent.ts';
 import { oldDateProblem } from '../../../common/settings/config.ts';
 import { confirmedError } from '../../../control/tenants/refusal.ts';
-import { lacksWatchFiles } from '../../../group/node-connections.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
 import { prefers } from '../../http/accept.ts';
@@ -98,7 +97,7 @@ function unavailable({ request, env, tenant }: Call): Response {
     request.headers.has('last-event-id') &&
     prefers(request, 'text/event-stream', 'application/x-ndjson');
   if (!isEventSource)
-    return lacksWatchFiles(env, tenant)
+    return env.routing.lacksWatchFiles(env, tenant)
       ? problem('overloaded', new NoFiles().message)
       : problem('not-ready', 'no member is available to serve watches');
   const headers = { 'content-type': eventFormat.contentType, 'cache-control': 'no-store' };

@@ -1,0 +1,23 @@
+/** Prepares the env of each entry point, and chooses the routing for it. member.ts chooses a member's hosting. */
+
+import { isSelfHosted, perEnv, readEnv } from '../common/settings/config.ts';
+import type { GroupEnv } from '../group/env.ts';
+import { cloudflareRouting } from '../group/routing.ts';
+import { nodeRouting } from '../self-hosted/routing/routing.ts';
+
+type Routed = Pick<GroupEnv, 'routing'>;
+
+const withRouting = perEnv(
+  (env: object): Routed => ({
+    ...env,
+    routing: isSelfHosted(env) ? nodeRouting : cloudflareRouting,
+  }),
+);
+
+/** Returns Quorate's part of a Worker's `env`, with its routing. The same values give the same object. */
+export function ownEnv<Own extends object>(env?: Own): Own & Routed {
+  const own = readEnv(env);
+  const { routing } = own as Partial<Routed>;
+  const isRouted = routing === cloudflareRouting || routing === nodeRouting;
+  return (isRouted ? own : withRouting(own)) as Own & Routed;
+}

@@ -1,0 +1,76 @@
+/** The routing of a standalone server, or of a node of a cluster. */
+
+import {
+  furtherSlots,
+  isOnRemovedNode,
+  joinedNodes,
+  nodeList,
+  nodeNameOf,
+  nodeOf,
+  reachableFirst,
+} from '../../common/cluster/node-list.ts';
+import type { NodesEnv } from '../../common/cluster/nodes.ts';
+import { isDefaultId, systemTenant } from '../../common/protocol/member.ts';
+import { steadyMs } from '../../common/runtime/clock.ts';
+import { ReusedStubs } from '../../common/runtime/reused-stubs.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { entrantOf } from '../../group/admission/entrants.ts';
+import { gate } from '../../group/admission/gate.ts';
+import { cannotReachLeader, isCutOff } from '../../group/cut-off.ts';
+import type { GroupEnv } from '../../group/env.ts';
+import {
+  lacksWatchFiles,
+  limitedStub,
+  localWatchSlot,
+  waitForWatchFiles,
+} from '../../group/node-connections.ts';
+import type { RequestTimer } from '../../group/request-timer.ts';
+import { defaultGroupSize, type GroupSize, type Routing } from '../../group/routing.ts';
+import { stubOf } from '../stubs.ts';
+import { attributeToFullDisk, isBlockedByDisk } from './full-disk.ts';
+
+/** The requests of a socket share a timer and stubs, which both belong to the socket's invocation. */
+const socketStubs = new WeakMap<RequestTimer, ReusedStubs>();
+
+export const nodeRouting: Routing<GroupEnv & NodesEnv> = {
+  hasRegions: () => false,
+  isCluster: (env) => nodeList(env) !== null,
+  groupSize,
+  furtherSlots,
+  reachableFirst,
+  isOnThisNode: (env, tenant, slot) => nodeOf(env, tenant, slot) === configOf(env).node,
+  isOnRemovedNode,
+  nodeNameOf,
+  stub: (to, hint, isWatch) =>
+    limitedStub(stubOf(to.env, to.tenant, to.slot, hint, true, to.stubs), to, isWatch),
+  stubPool(_env, timer) {
+    if (!timer?.isShared) return undefined;
+    if (!socketStubs.has(timer)) socketStubs.set(timer, new ReusedStubs(steadyMs));
+    return socketStubs.get(timer);
+  },
+  enter(request, { mayShare, isVital, keepAlive, timer }) {
+    const entrant = entrantOf(request, mayShare, isVital);
+    return entrant ? gate().enter(entrant, keepAlive, timer) : undefined;
+  },
+  isBlockedByDisk,
+  isCutOff,
+  cannotReachLeader,
+  explainFailure: (request, result) =>
+    request.env.DATA_FILES ? attributeToFullDisk(request, result) : result,
+  lacksWatchFiles,
+  waitForWatchFiles,
+  localWatchSlot,
+};
+
+const groupSizes = [5, 3, 1] as const;
+
+/** On a cluster, MEMBERS does not reduce the size of `default` or the registry. */
+function groupSize(env: NodesEnv, tenant: string): GroupSize {
+  const chosen = configOf(env).members;
+  const list = nodeList(env);
+  if (list === null) return chosen ?? defaultGroupSize;
+  if (chosen !== undefined && tenant !== systemTenant && !isDefaultId(tenant)) return chosen;
+  // In a cluster that has shrunk below three nodes, a tenant gets its other members when nodes are added.
+  const nodes = Math.max(Math.min(list.ring.length, defaultGroupSize), joinedNodes(list).length);
+  return groupSizes.find((size) => size <= nodes || size === chosen) ?? 1;
+}
