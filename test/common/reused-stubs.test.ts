@@ -2,12 +2,12 @@
 
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import { ReusedStubs } from '../../src/common/runtime/reused-stubs.ts';
 import type { MemberStub } from '../../src/common/runtime/stubs.ts';
 import { send } from '../../src/group/call.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { ping } from '../../src/group/hedge-timer.ts';
 import { RequestTimer } from '../../src/group/request-timer.ts';
+import { ReusedStubs } from '../../src/self-hosted/reused-stubs.ts';
 import { routing } from '../support/routing.ts';
 
 function setUp() {

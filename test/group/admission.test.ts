@@ -10,8 +10,6 @@ import {
 } from '../../src/common/gen/rpc_pb.js';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { restartSteadyClock, sleep, steadyMs } from '../../src/common/runtime/clock.ts';
-import { gate } from '../../src/group/admission/gate.ts';
-import { Lane } from '../../src/group/admission/lane.ts';
 import { operator } from '../../src/group/credentials.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
@@ -19,6 +17,8 @@ import { prepareDelete, preparePut, prepareRange, prepareRead } from '../../src/
 import { RequestTimer } from '../../src/group/request-timer.ts';
 import { type GroupRequest, type GroupResult, refused } from '../../src/group/result.ts';
 import { sendPrepared } from '../../src/group/send-prepared.ts';
+import { gate } from '../../src/self-hosted/routing/admission/gate.ts';
+import { Lane } from '../../src/self-hosted/routing/admission/lane.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { routing } from '../support/routing.ts';
 

@@ -2,9 +2,9 @@
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { ReusedStubs } from '../../src/common/runtime/reused-stubs.ts';
 import { MemberBatches } from '../../src/group/batches.ts';
 import type { Address } from '../../src/group/post.ts';
+import { ReusedStubs } from '../../src/self-hosted/reused-stubs.ts';
 
 /** Each test starts at a later time, because the router's clock never goes back. */
 let now = Date.now();

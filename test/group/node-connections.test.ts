@@ -4,11 +4,14 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { recordSpareFiles, spareFiles } from '../../src/common/cluster/spare-files.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { NoFiles } from '../../src/common/protocol/not-sent.ts';
-import { isCutOff } from '../../src/group/cut-off.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { groupOf } from '../../src/group/group.ts';
-import { connectionsToNode, localWatchSlot } from '../../src/group/node-connections.ts';
 import { platformFault } from '../../src/group/platform-errors.ts';
+import { isCutOff } from '../../src/self-hosted/routing/cut-off.ts';
+import {
+  connectionsToNode,
+  localWatchSlot,
+} from '../../src/self-hosted/routing/node-connections.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { routing } from '../support/routing.ts';
 

@@ -1,12 +1,12 @@
 /** Counts the requests that the shared port's relay has refused. The relay knows a request's head, but not its tenant. */
 import { configOf } from '../../common/settings/config.ts';
 import type { BacklogReport } from '../../common/wire/relay-frames.ts';
-import { gate } from '../../group/admission/gate.ts';
 import { admit, type Serve } from '../../router/admission.ts';
 import { presentedCredentials } from '../../router/auth/token-format.ts';
 import type { RouterEnv } from '../../router/env.ts';
 import { siteOf } from '../../router/http/path.ts';
 import { restCalls } from '../../router/surfaces.ts';
+import { gate } from '../routing/admission/gate.ts';
 
 export async function recordBacklog(env: RouterEnv, report: BacklogReport): Promise<void> {
   gate().waitingInRelay = report.waiting;

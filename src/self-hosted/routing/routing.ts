@@ -12,22 +12,22 @@ import {
 import type { NodesEnv } from '../../common/cluster/nodes.ts';
 import { isDefaultId, systemTenant } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
-import { ReusedStubs } from '../../common/runtime/reused-stubs.ts';
 import { configOf } from '../../common/settings/config.ts';
-import { entrantOf } from '../../group/admission/entrants.ts';
-import { gate } from '../../group/admission/gate.ts';
-import { cannotReachLeader, isCutOff } from '../../group/cut-off.ts';
 import type { GroupEnv } from '../../group/env.ts';
+import type { RequestTimer } from '../../group/request-timer.ts';
+import { defaultGroupSize, type GroupSize, type Routing } from '../../group/routing.ts';
+import { ReusedStubs } from '../reused-stubs.ts';
+import { stubOf } from '../stubs.ts';
+import { entrantOf } from './admission/entrants.ts';
+import { gate } from './admission/gate.ts';
+import { cannotReachLeader, isCutOff } from './cut-off.ts';
+import { attributeToFullDisk, isBlockedByDisk } from './full-disk.ts';
 import {
   lacksWatchFiles,
   limitedStub,
   localWatchSlot,
   waitForWatchFiles,
-} from '../../group/node-connections.ts';
-import type { RequestTimer } from '../../group/request-timer.ts';
-import { defaultGroupSize, type GroupSize, type Routing } from '../../group/routing.ts';
-import { stubOf } from '../stubs.ts';
-import { attributeToFullDisk, isBlockedByDisk } from './full-disk.ts';
+} from './node-connections.ts';
 
 /** The requests of a socket share a timer and stubs, which both belong to the socket's invocation. */
 const socketStubs = new WeakMap<RequestTimer, ReusedStubs>();

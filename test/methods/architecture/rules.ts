@@ -50,7 +50,15 @@ export const layers: Readonly<Record<string, Layer>> = {
   },
   // workerd:unsafe is used only to evict an object on request, while CHAOS is set.
   'src/router': {
-    layers: [choice, 'src/control', 'src/group', 'src/backup', 'src/watch', 'src/common'],
+    layers: [
+      choice,
+      'src/self-hosted/routing',
+      'src/control',
+      'src/group',
+      'src/backup',
+      'src/watch',
+      'src/common',
+    ],
     packages: [...hono, ...protobuf, '@noble/hashes/*', 'bcryptjs', 'jose', 'workerd:unsafe'],
     deterministic: false,
   },
@@ -79,6 +87,7 @@ export const layers: Readonly<Record<string, Layer>> = {
       'src/group',
       'src/backup',
       'src/self-hosted/member',
+      'src/self-hosted/routing',
       'src/self-hosted',
       'src/common',
     ],

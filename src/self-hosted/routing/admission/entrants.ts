@@ -1,16 +1,16 @@
 /** Decides which requests pass the gate, how much of a seat each takes, and how urgent each is. */
 
 import { fromBinary } from '@bufbuild/protobuf';
-import { nodeOf } from '../../common/cluster/node-list.ts';
-import { CommandSchema } from '../../common/gen/command_pb.js';
-import type { DeleteRangeRequest, TxnRequest } from '../../common/gen/rpc_pb.js';
-import { systemTenant } from '../../common/protocol/member.ts';
-import { rateBucketOf } from '../../common/protocol/rate-buckets.ts';
-import type { GroupEnv } from '../env.ts';
-import { groupOf } from '../group.ts';
-import type { MemberOp } from '../prepare.ts';
-import type { RoutedRequest } from '../routing.ts';
-import { isWideRead } from '../wide-reads.ts';
+import { nodeOf } from '../../../common/cluster/node-list.ts';
+import { CommandSchema } from '../../../common/gen/command_pb.js';
+import type { DeleteRangeRequest, TxnRequest } from '../../../common/gen/rpc_pb.js';
+import { systemTenant } from '../../../common/protocol/member.ts';
+import { rateBucketOf } from '../../../common/protocol/rate-buckets.ts';
+import type { GroupEnv } from '../../../group/env.ts';
+import { groupOf } from '../../../group/group.ts';
+import type { MemberOp } from '../../../group/prepare.ts';
+import type { RoutedRequest } from '../../../group/routing.ts';
+import { isWideRead } from '../../../group/wide-reads.ts';
 import type { Entrant, Urgency } from './gate.ts';
 
 const bytesPerWeight = 128;

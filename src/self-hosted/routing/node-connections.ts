@@ -9,24 +9,24 @@ import {
   nodeList,
   nodeOf,
   slotsHere,
-} from '../common/cluster/node-list.ts';
-import { isSilent, otherNode, probeNode } from '../common/cluster/nodes.ts';
+} from '../../common/cluster/node-list.ts';
+import { isSilent, otherNode, probeNode } from '../../common/cluster/nodes.ts';
 import {
   filesPerConnection,
   reportedFilesMax,
   spareFiles,
   spareShare,
-} from '../common/cluster/spare-files.ts';
-import { pingTimeoutMs } from '../common/protocol/limits.ts';
-import type { TenantId } from '../common/protocol/member.ts';
-import { NoFiles, NotSent } from '../common/protocol/not-sent.ts';
-import { jitteredBackoffMs, sleep, steadyMs } from '../common/runtime/clock.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
-import type { MemberStub } from '../common/runtime/stubs.ts';
-import { configOf } from '../common/settings/config.ts';
-import type { GroupEnv } from './env.ts';
-import { groupOf } from './group.ts';
-import { InFlightCounter } from './in-flight.ts';
+} from '../../common/cluster/spare-files.ts';
+import { pingTimeoutMs } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { NoFiles, NotSent } from '../../common/protocol/not-sent.ts';
+import { jitteredBackoffMs, sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import type { MemberStub } from '../../common/runtime/stubs.ts';
+import { configOf } from '../../common/settings/config.ts';
+import type { GroupEnv } from '../../group/env.ts';
+import { groupOf } from '../../group/group.ts';
+import { InFlightCounter } from '../../group/in-flight.ts';
 
 /** The reserve of a full node has room for this many calls to all of its peers, and as many from them. */
 const reservedCalls = 16;

@@ -6,14 +6,14 @@
  * under a load that keeps standing. A refused request has not been sent to any member (consensus rule 1).
  */
 
-import { delayTargetMs, nodeLoad, windowMs } from '../../common/cluster/node-load.ts';
-import type { TenantId } from '../../common/protocol/member.ts';
-import { steadyMs } from '../../common/runtime/clock.ts';
-import { perIsolate } from '../../common/runtime/isolate.ts';
-import { RecentMap } from '../../common/util/recent-map.ts';
-import type { KeepAlive } from '../env.ts';
-import type { RequestTimer } from '../request-timer.ts';
-import type { Leave } from '../routing.ts';
+import { delayTargetMs, nodeLoad, windowMs } from '../../../common/cluster/node-load.ts';
+import type { TenantId } from '../../../common/protocol/member.ts';
+import { steadyMs } from '../../../common/runtime/clock.ts';
+import { perIsolate } from '../../../common/runtime/isolate.ts';
+import { RecentMap } from '../../../common/util/recent-map.ts';
+import type { KeepAlive } from '../../../group/env.ts';
+import type { RequestTimer } from '../../../group/request-timer.ts';
+import type { Leave } from '../../../group/routing.ts';
 import { Lane } from './lane.ts';
 
 /** A tenant's small requests share calls and commits, so they also share a seat, up to this total weight. */

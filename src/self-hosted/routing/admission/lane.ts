@@ -1,6 +1,6 @@
 /** Limits how much work a router has in progress on one node, by the load of that node and of its own. */
-import { type LoadReport, nodeLoad } from '../../common/cluster/node-load.ts';
-import { isSilent } from '../../common/cluster/nodes.ts';
+import { type LoadReport, nodeLoad } from '../../../common/cluster/node-load.ts';
+import { isSilent } from '../../../common/cluster/nodes.ts';
 
 /** The limit while neither node is busy, unless more than half of the seats are taken. */
 const idleLimit = 64;

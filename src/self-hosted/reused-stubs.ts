@@ -7,8 +7,9 @@
  * A stub carries one call at a time. It is reused only right after a success, because it stays broken
  * once its object has crashed.
  */
-import { RecentMap } from '../util/recent-map.ts';
-import type { MemberStub, StubPool } from './stubs.ts';
+
+import type { MemberStub, StubPool } from '../common/runtime/stubs.ts';
+import { RecentMap } from '../common/util/recent-map.ts';
 
 const idleMsMax = 100;
 const stubsMax = 256;

@@ -6,18 +6,18 @@
  * The result applies to all tenants, so their leaders are suspected too.
  */
 
-import { joinedNodes, nodeList, nodeOf, slotsHere } from '../common/cluster/node-list.ts';
-import { pingTimeoutMs } from '../common/protocol/limits.ts';
-import type { TenantId } from '../common/protocol/member.ts';
-import { sleep, steadyMs } from '../common/runtime/clock.ts';
-import { perIsolate } from '../common/runtime/isolate.ts';
-import { configOf } from '../common/settings/config.ts';
-import { remainingMs } from './deadline.ts';
-import type { GroupEnv } from './env.ts';
-import { groupOf, suspectAll } from './group.ts';
+import { joinedNodes, nodeList, nodeOf, slotsHere } from '../../common/cluster/node-list.ts';
+import { pingTimeoutMs } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { sleep, steadyMs } from '../../common/runtime/clock.ts';
+import { perIsolate } from '../../common/runtime/isolate.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { remainingMs } from '../../group/deadline.ts';
+import type { GroupEnv } from '../../group/env.ts';
+import { groupOf, suspectAll } from '../../group/group.ts';
+import type { RoutedRequest } from '../../group/routing.ts';
+import { memberStatus } from '../../group/status.ts';
 import { connectionsToNode } from './node-connections.ts';
-import type { RoutedRequest } from './routing.ts';
-import { memberStatus } from './status.ts';
 
 /** Nodes that restart refuse connections at once, and are back a moment later. */
 const probeRetryMs = 200;
