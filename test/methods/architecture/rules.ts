@@ -265,6 +265,19 @@ const variableUse = new RegExp(
   `(\\.|[{,]\\s*)(QUORATE_)?(${variables})\\b(?!=)(?! [a-z])|[eE]nv\\??\\.(?!(${bindings})\\b)[A-Z]\\w+`,
 );
 
+/** These layers learn where they run only from `Routing` and `Hosting`. */
+const portableCode = /^src\/(raft|kv|group|node-do)\//;
+const hostingTest =
+  /\b(isSelfHosted|NOTES|DATA_FILES|SERVING_TIME)\b|(configOf\([^()]*\)|\bconfig)\.(platform|nodes?)\b|\b(platform|nodes?)\b[^{}]*\} = configOf\(/;
+
+function hostingViolations(path: string, source: string): string[] {
+  const imported = importsOf(source).filter((specifier) => specifier.includes('/common/cluster/'));
+  const test = hostingTest.exec(withoutCommentsAndStrings(source));
+  return [...imported, ...(test ? [test[0]] : [])].map(
+    (found) => `${path}: depends on the hosting (${found})`,
+  );
+}
+
 /** Returns a source file's violations. `path` is relative to the root, with forward slashes. */
 export function violations(path: string, source: string): string[] {
   const layerName = layerOf(path);
@@ -281,6 +294,7 @@ export function violations(path: string, source: string): string[] {
   }
   if (workerCode.test(path) && source.includes('AbortSignal.timeout('))
     found.push(`${path}: AbortSignal.timeout keeps an object awake, so use abortAfter`);
+  if (portableCode.test(path)) found.push(...hostingViolations(path, source));
   if (layer.deterministic) {
     const code = withoutCommentsAndStrings(source);
     for (const name of forbiddenNames) {
