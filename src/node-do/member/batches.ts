@@ -48,8 +48,8 @@ export class BatchFlusher implements Component {
     if (this.leads) this.proposals.appended(entries);
   }
 
-  /** Passes the due batches to the core. Returns false if there were none. */
-  flush(): boolean {
+  /** Passes the due batches of commands and reads to the core. Returns false if there were none. */
+  proposeQueued(): boolean {
     const now = this.platform.now();
     if (!this.leads) this.proposals.failQueue();
     if (!this.member.mayRead) this.reads.failQueue();

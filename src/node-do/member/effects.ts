@@ -5,7 +5,6 @@
 import { authRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { StateMachine, UnsavedGrant } from '../../kv/state-machine.ts';
 import type { RaftCore } from '../../raft/core.ts';
-import { joinEffects } from '../../raft/effects.ts';
 import type { Effects, Entry } from '../../raft/types.ts';
 import { countCommand } from '../counters.ts';
 import type { LeaseKeeper } from '../leases/leases.ts';
@@ -68,23 +67,18 @@ export class EffectRunner {
     this.electionTerm = member.core.term;
   }
 
-  /**
-   * Takes effects twice, because the first take may commit the entries that the queues are waiting
-   * for.
-   */
   take(): Effects {
-    const { core, batches } = this;
-    const first = core.take(batches.restamp);
-    batches.appended(first.append);
-    if (core.role === 'leader' && !this.member.refusal) {
-      this.leases.proposeDue();
-      if (this.leases.wasClockSet) this.platform.transaction(() => this.renewLeases());
-      this.autoCompaction.proposeDue(core, () => this.member.rules >= authRulesVersion);
-    }
-    if (!batches.flush()) return first;
-    const second = core.take(batches.restamp);
-    batches.appended(second.append);
-    return joinEffects(first, second);
+    const effects = this.core.take(this.batches.restamp);
+    this.batches.appended(effects.append);
+    return effects;
+  }
+
+  /** Proposes the leader's own commands: expiries and compactions. */
+  proposeDue(): void {
+    if (this.core.role !== 'leader' || this.member.refusal) return;
+    this.leases.proposeDue();
+    if (this.leases.wasClockSet) this.platform.transaction(() => this.renewLeases());
+    this.autoCompaction.proposeDue(this.core, () => this.member.rules >= authRulesVersion);
   }
 
   apply(effects: Effects): Applied {

@@ -8,6 +8,7 @@
  *
  * The order of the steps within a turn matters, and should be read in one place.
  */
+
 import type { BirthRecord, Envelope } from '../../common/gen/peer_pb.js';
 import { CacheAccount } from '../../common/memory/account.ts';
 import type { Needs } from '../../kv/access/needs.ts';
@@ -15,6 +16,7 @@ import { reclaimRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
 import type { RaftCore } from '../../raft/core.ts';
+import { joinEffects } from '../../raft/effects.ts';
 import type { Continuation } from '../../raft/state.ts';
 import type { Configuration, MemberId, Message } from '../../raft/types.ts';
 import type { Component } from '../component.ts';
@@ -549,7 +551,11 @@ export class RunningMember implements LocalMember {
     this.core.setReadOnly(isReadOnly);
     this.effects.updateLeaseClock();
     input();
-    const effects = this.effects.take();
+    // The input's effects come first, because they may commit the entries that the queues are waiting for.
+    const first = this.effects.take();
+    this.effects.proposeDue();
+    const hasProposed = this.batches.proposeQueued();
+    const effects = hasProposed ? joinEffects(first, this.effects.take()) : first;
     if (effects.lost) {
       this.leaveGroup('lost');
       return [];
