@@ -7,17 +7,11 @@ import { nodeRouting } from '../self-hosted/routing/routing.ts';
 
 type Routed = Pick<GroupEnv, 'routing'>;
 
-const withRouting = perEnv(
-  (env: object): Routed => ({
-    ...env,
-    routing: isSelfHosted(env) ? nodeRouting : cloudflareRouting,
-  }),
-);
+const routingOf = (env: object) => (isSelfHosted(env) ? nodeRouting : cloudflareRouting);
+const withRouting = perEnv((env: object): Routed => ({ ...env, routing: routingOf(env) }));
 
 /** Returns Quorate's part of a Worker's `env`, with its routing. The same values give the same object. */
 export function ownEnv<Own extends object>(env?: Own): Own & Routed {
-  const own = readEnv(env);
-  const { routing } = own as Partial<Routed>;
-  const isRouted = routing === cloudflareRouting || routing === nodeRouting;
-  return (isRouted ? own : withRouting(own)) as Own & Routed;
+  const own: Partial<Routed> = readEnv(env);
+  return (own.routing === routingOf(own) ? own : withRouting(own)) as Own & Routed;
 }

@@ -25,7 +25,7 @@ export class RaftNode extends RaftNodeBase {
 
   constructor(ctx: DurableObjectState, env: RaftNodeEnv) {
     super(ctx, env, (member) =>
-      isSelfHosted(member.env) ? nodeHosting(member) : cloudflareHosting(member),
+      (isSelfHosted(member.env) ? nodeHosting : cloudflareHosting)(member),
     );
   }
 

@@ -2,13 +2,13 @@
 
 import type { Failure, Server } from '../common/gen/member_pb.js';
 import type { TenantId } from '../common/protocol/member.ts';
-import type { ObjectsEnv } from '../common/runtime/stubs.ts';
+import type { StubEnv } from '../common/runtime/stubs.ts';
 import type { SubrequestEnv } from '../common/runtime/subrequests.ts';
 import type { OtlpEnv } from '../common/tracing/otlp.ts';
 import type { RouterRegion } from './regions.ts';
 import type { GroupSize, Routing } from './routing.ts';
 
-export interface GroupEnv extends ObjectsEnv, OtlpEnv, SubrequestEnv {
+export interface GroupEnv extends StubEnv, OtlpEnv, SubrequestEnv {
   /** The entry point adds this (entrypoints/config.ts). */
   readonly routing: Routing<GroupEnv>;
   /** The region in which this router probably runs. */

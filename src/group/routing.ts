@@ -9,33 +9,23 @@ import type { Server } from '../common/gen/member_pb.js';
 import type { LocationHint } from '../common/placement/location-hints.ts';
 import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import { memberName, type TenantId } from '../common/protocol/member.ts';
-import {
-  type MemberStub,
-  type ObjectsEnv,
-  objectStub,
-  type StubPool,
-} from '../common/runtime/stubs.ts';
+import { type MemberStub, newStub, type StubEnv, type StubPool } from '../common/runtime/stubs.ts';
 import { configOf } from '../common/settings/config.ts';
 import type { Deadline } from './deadline.ts';
 import type { Sendable } from './prepare.ts';
 import type { RequestTimer } from './request-timer.ts';
 
 /** `Env` is GroupEnv, which contains the routing. */
-export interface Routing<Env extends ObjectsEnv> {
+export interface Routing<Env extends StubEnv> {
   /** Whether location hints decide where objects run. */
   hasRegions(env: Env): boolean;
   /** Whether the members are spread over the nodes of a cluster. */
   isCluster(env: Env): boolean;
   groupSize(env: Env, tenant: string): GroupSize;
   /** The slots where a group may be although no founding slot knows of it, because nodes have changed. */
-  furtherSlots(env: Env): readonly number[];
+  furtherSlots(env: Env): Slots;
   /** Moves slots to the end if another slot on their node did not respond. */
-  reachableFirst(
-    env: Env,
-    tenant: TenantId,
-    slots: readonly number[],
-    unresponsive: ReadonlySet<number>,
-  ): readonly number[];
+  reachableFirst(env: Env, tenant: TenantId, slots: Slots, silent: ReadonlySet<number>): Slots;
   isOnThisNode(env: Env, tenant: TenantId, slot: number): boolean;
   isOnRemovedNode(env: Env, tenant: TenantId, slot: number): boolean;
   nodeNameOf(env: Env, tenant: TenantId, slot: number): string | undefined;
@@ -46,16 +36,18 @@ export interface Routing<Env extends ObjectsEnv> {
   stubPool(env: Env, timer: RequestTimer | undefined): StubPool | undefined;
 
   /** Passes the admission gate. Returns undefined if there is none for this request, and resolves to null if it is refused. */
-  enter(request: RoutedRequest<Env>, entry: GateEntry): Leave | Promise<Leave | null> | undefined;
+  enter(
+    request: RoutedRequest<Env>,
+    mayShare: boolean,
+    keepAlive: (work: Promise<unknown>) => void,
+    caller: { readonly isVital?: boolean; readonly timer?: RequestTimer | undefined },
+  ): Leave | Promise<Leave | null> | undefined;
   /** Whether the request is a write that no member has room for. */
   isBlockedByDisk(request: RoutedRequest<Env>): boolean;
   /** Whether this node reaches no other, although the tenant needs one. */
   isCutOff(env: Env, tenant: TenantId): false | Promise<boolean>;
   /** Like `isCutOff`, but checks only if that is worth the request's time. `isSuspected` is undefined if no leader is known. */
-  cannotReachLeader(
-    request: RoutedRequest<Env>,
-    isSuspected: boolean | undefined,
-  ): false | Promise<boolean>;
+  cannotReachLeader(request: RoutedRequest<Env>, isSuspected?: boolean): false | Promise<boolean>;
   /** Adds what this node knows about the cause. An unknown outcome stays unknown. */
   explainFailure(request: RoutedRequest<Env>, result: Refusal): Refusal | Promise<Refusal>;
 
@@ -67,6 +59,7 @@ export interface Routing<Env extends ObjectsEnv> {
   localWatchSlot(env: Env, tenant: TenantId): number | null;
 }
 
+type Slots = readonly number[];
 export type GroupSize = 1 | 3 | 5;
 export const defaultGroupSize = 3;
 
@@ -84,14 +77,6 @@ export interface RoutedRequest<Env> extends Pick<Sendable, 'kind' | 'op' | 'repl
   readonly deadline: Deadline;
 }
 
-export interface GateEntry {
-  /** Whether the request may share a call with others. */
-  readonly mayShare: boolean;
-  readonly isVital: boolean | undefined;
-  readonly keepAlive: (work: Promise<unknown>) => void;
-  readonly timer: RequestTimer | undefined;
-}
-
 /** Frees a request's share of its seat at the gate. */
 export type Leave = (hasTimedOut: boolean) => void;
 
@@ -105,7 +90,7 @@ export interface Refusal {
 }
 
 /** `npm start` uses this too, because it emulates Cloudflare. */
-export const cloudflareRouting: Routing<ObjectsEnv> = {
+export const cloudflareRouting: Routing<StubEnv> = {
   hasRegions: () => true,
   isCluster: () => false,
   groupSize: (env) => configOf(env).members ?? defaultGroupSize,
@@ -114,7 +99,7 @@ export const cloudflareRouting: Routing<ObjectsEnv> = {
   isOnThisNode: () => false,
   isOnRemovedNode: () => false,
   nodeNameOf: () => undefined,
-  stub: ({ env, tenant, slot }, hint) => objectStub(env, tenant, memberName(tenant, slot), hint),
+  stub: ({ env, tenant, slot }, hint) => newStub(env, tenant, memberName(tenant, slot), hint),
   stubPool: () => undefined,
   // The clock hides CPU time, and routers do not share the members' thread.
   enter: () => undefined,

@@ -19,7 +19,7 @@ import { isDefaultId, memberName, systemTenant, type TenantId } from '../common/
 import { NoFiles, NotSent } from '../common/protocol/not-sent.ts';
 import { dateMs, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
-import { type MemberStub, objectStub, type StubPool } from '../common/runtime/stubs.ts';
+import { type MemberStub, newStub, type StubPool } from '../common/runtime/stubs.ts';
 import { configOf } from '../common/settings/config.ts';
 
 /** With `probesFirst`, a call to a node that is down throws NotSent. Raft messages do not need that guarantee. */
@@ -35,7 +35,7 @@ export function stubOf(
   const name = memberName(tenant, slot);
   if (node !== null && node !== configOf(env).node) return remoteStub(env, node, name, probesFirst);
   const object = name + suffixOf(env, tenant, slot);
-  const create = () => objectStub(env, tenant, object, hint);
+  const create = () => newStub(env, tenant, object, hint);
   const plain = reused ? reused.stubOf(object, create) : create();
   const stub = isDiskExhausted() ? withFailureBackoff(plain, name) : plain;
   const room = databaseRoom();

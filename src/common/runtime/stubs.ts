@@ -6,7 +6,7 @@ import type { TenantId } from '../protocol/member.ts';
 import type { ServerVariables } from '../settings/config.ts';
 import { RecentMap } from '../util/recent-map.ts';
 
-export interface ObjectsEnv extends ServerVariables {
+export interface StubEnv extends ServerVariables {
   readonly RAFT_NODE: DurableObjectNamespace;
 }
 
@@ -21,8 +21,8 @@ export interface StubPool {
 const noRetries: DurableObjectNamespaceGetDurableObjectOptions = { retry: { maxRetries: 0 } };
 
 /** Each attempt needs a new stub, because a stub stays broken after most exceptions. */
-export function objectStub(
-  env: ObjectsEnv,
+export function newStub(
+  env: StubEnv,
   tenant: TenantId,
   name: string,
   hint: LocationHint | null,
@@ -39,7 +39,7 @@ const idsMax = 1_000;
 const ids = new WeakMap<object, RecentMap<string, DurableObjectId>>();
 
 /** The name contains the tenant's ID, which determines the jurisdiction of `objects`. */
-function idOf({ RAFT_NODE }: ObjectsEnv, objects: DurableObjectNamespace, name: string) {
+function idOf({ RAFT_NODE }: StubEnv, objects: DurableObjectNamespace, name: string) {
   const known = ids.get(RAFT_NODE)?.get(name);
   if (known !== undefined) return known;
   const id = objects.idFromName(name);
@@ -48,6 +48,6 @@ function idOf({ RAFT_NODE }: ObjectsEnv, objects: DurableObjectNamespace, name: 
 }
 
 /** Identifies the namespace, even if instrumentation wraps its binding anew for each request. */
-export function namespaceIdOf(env: ObjectsEnv): string {
+export function namespaceIdOf(env: StubEnv): string {
   return String(idOf(env, env.RAFT_NODE, 'deployment'));
 }

@@ -6,35 +6,24 @@
 import type { LocationHint } from '../../common/placement/location-hints.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import { type MemberName, memberName } from '../../common/protocol/member.ts';
-import { type MemberStub, type ObjectsEnv, objectStub } from '../../common/runtime/stubs.ts';
+import { type MemberStub, newStub, type StubEnv } from '../../common/runtime/stubs.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
 import type { Counters } from '../counters.ts';
-import type { Founding, NodeLoad, Platform, SlotNote } from '../platform.ts';
+import type { Platform, SlotNote } from '../platform.ts';
 
 /** The part of the platform that depends on the hosting. */
-export type NodeServices = Omit<Founding, 'checkFounding'> &
-  Pick<
-    Platform,
-    | 'clockSetAt'
-    | 'hasOwnClock'
-    | 'isClockWrong'
-    | 'disk'
-    | 'isDiskFull'
-    | 'hasRoomFor'
-    | 'hasRegions'
-    | 'sharedLink'
-    | 'registerGauges'
-    | 'load'
-  >;
+export type NodeServices = Pick<Platform, keyof typeof cloudflareServices>;
 
 export interface HostedMember {
-  readonly env: ObjectsEnv;
+  readonly env: StubEnv;
   readonly name: MemberName;
   readonly counters: Counters;
   now(): number;
   /** Asks the control plane to compare this node's clock with the others'. */
   isClockWrong(isRecovered: boolean): Promise<boolean>;
 }
+
+export type HostingOf = (member: HostedMember) => Hosting;
 
 export interface Hosting {
   readonly services: NodeServices;
@@ -63,20 +52,12 @@ export interface Hosting {
   ): { attachTo(platform: Platform): Promise<Platform> } | null;
 }
 
-const noLoad: NodeLoad = {
-  isBusy: false,
-  hasBacklog: false,
-  postpone: async () => {},
-  recordCommit() {},
-};
+const noLoad = { isBusy: false, hasBacklog: false, async postpone() {}, recordCommit() {} };
 
-export const cloudflareServices: NodeServices = {
+export const cloudflareServices = {
   clockSetAt: null,
   hasOwnClock: false,
   isClockWrong: null,
-  disk: null,
-  isDiskFull: () => false,
-  hasRoomFor: () => true,
   hasRegions: true,
   sharedLink: () => null,
   registerGauges: () => null,
@@ -90,12 +71,12 @@ export const cloudflareServices: NodeServices = {
   nodeNameOf: () => undefined,
   isOnRemovedNode: () => false,
   returnCheck: { isDue: () => false, complete() {}, isSilent: () => false, recordQuery() {} },
-};
+} satisfies Partial<Platform>;
 
 /** `npm start` uses this too, because it emulates Cloudflare. */
 export function cloudflareHosting({ env, name }: HostedMember): Hosting {
   const stub: Hosting['stub'] = (slot, hint) =>
-    objectStub(env, name.tenant, memberName(name.tenant, slot), hint);
+    newStub(env, name.tenant, memberName(name.tenant, slot), hint);
   return {
     services: cloudflareServices,
     isHostedHere: name.suffix === '',

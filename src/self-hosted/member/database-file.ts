@@ -5,12 +5,12 @@
  */
 import { databaseRoom } from '../../common/cluster/database-room.ts';
 import { hasRoomFor, isDiskFull } from '../../common/cluster/disk.ts';
-import type { ListEnv } from '../../common/cluster/node-list.ts';
 import { filePaths, noteNameOf, slotNotesDirectory } from '../../common/cluster/slot-notes.ts';
 import type { NodeDisk, Platform, SlotNote } from '../../node-do/platform.ts';
 import { hasSchema } from '../../node-do/storage/schema.ts';
 
 type Service = Pick<Fetcher, 'fetch'>;
+type Describe = () => SlotNote | null | 'unchanged';
 
 /** A member's progress is noted at most this often, which keeps the note off the path of writes. */
 const noteEveryMs = 1_000;
@@ -21,28 +21,15 @@ export class LocalDatabaseFile implements NodeDisk {
   private readonly notes: Service;
   private readonly files: Service;
   private readonly noteName: string;
-  private readonly describe: () => SlotNote | null | 'unchanged';
+  private readonly describe: Describe;
   /** The note as it is on the disk, or null if there is none. */
   private saved: string | null = null;
   private hasNotedMember = false;
   private isDue = false;
   private saving = Promise.resolve();
 
-  /** Returns null without the bindings of `quorate serve`. `describe` returns the note for the slot's current state. */
-  static of(
-    ctx: DurableObjectState,
-    { NOTES, DATA_FILES }: ListEnv,
-    describe: () => SlotNote | null | 'unchanged',
-  ): LocalDatabaseFile | null {
-    return NOTES && DATA_FILES ? new LocalDatabaseFile(ctx, NOTES, DATA_FILES, describe) : null;
-  }
-
-  private constructor(
-    ctx: DurableObjectState,
-    notes: Service,
-    files: Service,
-    describe: LocalDatabaseFile['describe'],
-  ) {
+  /** `describe` returns the note for the slot's current state. */
+  constructor(ctx: DurableObjectState, notes: Service, files: Service, describe: Describe) {
     this.ctx = ctx;
     this.notes = notes;
     this.files = files;

@@ -2,18 +2,7 @@
 
 import { databaseRoom } from '../../common/cluster/database-room.ts';
 import { registerMember } from '../../common/cluster/local-members.ts';
-import {
-  founderSlots,
-  furtherSlots,
-  haveNodesChanged,
-  isHostedHere,
-  isInherited,
-  isLeaving,
-  isOnRemovedNode,
-  nodeList,
-  nodeNameOf,
-  witnessSlots,
-} from '../../common/cluster/node-list.ts';
+import * as cluster from '../../common/cluster/node-list.ts';
 import { nodeLoad } from '../../common/cluster/node-load.ts';
 import { isAcceptedByMajority } from '../../common/cluster/nodes.ts';
 import { isScratchId } from '../../common/protocol/drill.ts';
@@ -30,15 +19,17 @@ import { returnCheckOf } from './return-check.ts';
 
 export function nodeHosting(member: HostedMember): Hosting {
   const { env, name, now } = member;
+  const { NOTES, DATA_FILES }: cluster.ListEnv = env;
   const objectName = memberName(name.tenant, name.place) + name.suffix;
   // A drill intercepts only requests, and must not affect the links that other tenants share.
   const remote = isScratchId(name.tenant) ? null : new RemotePeers(env, name, now);
-  const reused = nodeList(env) === null ? new ReusedStubs(now) : null;
+  const reused = cluster.nodeList(env) === null ? new ReusedStubs(now) : null;
   return {
     services: servicesOf(member, remote),
-    isHostedHere: isHostedHere(env, name),
+    isHostedHere: cluster.isHostedHere(env, name),
     clockNeedsIo: false,
-    nodeName: () => nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name,
+    nodeName: () =>
+      cluster.nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name,
     noteCall: () => databaseRoom().noteCall(objectName),
     stub: (slot, hint) => stubOf(env, name.tenant, slot, hint),
     callPeer(slot, body, timeoutMs, post) {
@@ -49,7 +40,8 @@ export function nodeHosting(member: HostedMember): Hosting {
       return reused ? reused.use(slot, create, post) : post(create());
     },
     acceptPeer: (request, serve) => remote?.accept(request, serve) ?? unknownPathResponse(),
-    databaseFile: (ctx, describe) => LocalDatabaseFile.of(ctx, env, describe),
+    databaseFile: (ctx, describe) =>
+      NOTES && DATA_FILES ? new LocalDatabaseFile(ctx, NOTES, DATA_FILES, describe) : null,
   };
 }
 
@@ -58,24 +50,20 @@ function servicesOf(member: HostedMember, remote: RemotePeers | null): NodeServi
   const { tenant, place } = member.name;
   return {
     clockSetAt: () => clockSetAt(env),
-    hasOwnClock: nodeList(env) !== null,
+    hasOwnClock: cluster.nodeList(env) !== null,
     isClockWrong: tenant === systemTenant ? null : member.isClockWrong,
-    // The database file replaces these three when it is attached.
-    disk: null,
-    isDiskFull: () => false,
-    hasRoomFor: () => true,
     hasRegions: false,
     sharedLink: (slot) => remote?.linkTo(slot) ?? null,
     registerGauges: () => registerMember(tenant, place, counters),
     load: nodeLoad,
-    mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
-    furtherSlots: () => furtherSlots(env),
-    founderSlots: () => founderSlots(env, tenant),
-    isLeaving: () => isLeaving(env),
-    isInherited: () => isInherited(env, tenant, place),
-    witnessSlots: () => witnessSlots(env, tenant),
-    nodeNameOf: (slot) => nodeNameOf(env, tenant, slot),
-    isOnRemovedNode: (slot) => isOnRemovedNode(env, tenant, slot),
+    mayFound: async () => !cluster.haveNodesChanged(env) || isAcceptedByMajority(env),
+    furtherSlots: () => cluster.furtherSlots(env),
+    founderSlots: () => cluster.founderSlots(env, tenant),
+    isLeaving: () => cluster.isLeaving(env),
+    isInherited: () => cluster.isInherited(env, tenant, place),
+    witnessSlots: () => cluster.witnessSlots(env, tenant),
+    nodeNameOf: (slot) => cluster.nodeNameOf(env, tenant, slot),
+    isOnRemovedNode: (slot) => cluster.isOnRemovedNode(env, tenant, slot),
     returnCheck: returnCheckOf(env, tenant, place),
   };
 }

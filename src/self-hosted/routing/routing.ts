@@ -1,14 +1,6 @@
 /** The routing of a standalone server, or of a node of a cluster. */
 
-import {
-  furtherSlots,
-  isOnRemovedNode,
-  joinedNodes,
-  nodeList,
-  nodeNameOf,
-  nodeOf,
-  reachableFirst,
-} from '../../common/cluster/node-list.ts';
+import * as cluster from '../../common/cluster/node-list.ts';
 import type { NodesEnv } from '../../common/cluster/nodes.ts';
 import { isDefaultId, systemTenant } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
@@ -22,33 +14,28 @@ import { entrantOf } from './admission/entrants.ts';
 import { gate } from './admission/gate.ts';
 import { cannotReachLeader, isCutOff } from './cut-off.ts';
 import { attributeToFullDisk, isBlockedByDisk } from './full-disk.ts';
-import {
-  lacksWatchFiles,
-  limitedStub,
-  localWatchSlot,
-  waitForWatchFiles,
-} from './node-connections.ts';
+import * as connections from './node-connections.ts';
 
 /** The requests of a socket share a timer and stubs, which both belong to the socket's invocation. */
 const socketStubs = new WeakMap<RequestTimer, ReusedStubs>();
 
 export const nodeRouting: Routing<GroupEnv & NodesEnv> = {
   hasRegions: () => false,
-  isCluster: (env) => nodeList(env) !== null,
+  isCluster: (env) => cluster.nodeList(env) !== null,
   groupSize,
-  furtherSlots,
-  reachableFirst,
-  isOnThisNode: (env, tenant, slot) => nodeOf(env, tenant, slot) === configOf(env).node,
-  isOnRemovedNode,
-  nodeNameOf,
+  furtherSlots: cluster.furtherSlots,
+  reachableFirst: cluster.reachableFirst,
+  isOnThisNode: (env, tenant, slot) => cluster.nodeOf(env, tenant, slot) === configOf(env).node,
+  isOnRemovedNode: cluster.isOnRemovedNode,
+  nodeNameOf: cluster.nodeNameOf,
   stub: (to, hint, isWatch) =>
-    limitedStub(stubOf(to.env, to.tenant, to.slot, hint, true, to.stubs), to, isWatch),
+    connections.limitedStub(stubOf(to.env, to.tenant, to.slot, hint, true, to.stubs), to, isWatch),
   stubPool(_env, timer) {
     if (!timer?.isShared) return undefined;
     if (!socketStubs.has(timer)) socketStubs.set(timer, new ReusedStubs(steadyMs));
     return socketStubs.get(timer);
   },
-  enter(request, { mayShare, isVital, keepAlive, timer }) {
+  enter(request, mayShare, keepAlive, { isVital, timer }) {
     const entrant = entrantOf(request, mayShare, isVital);
     return entrant ? gate().enter(entrant, keepAlive, timer) : undefined;
   },
@@ -57,9 +44,9 @@ export const nodeRouting: Routing<GroupEnv & NodesEnv> = {
   cannotReachLeader,
   explainFailure: (request, result) =>
     request.env.DATA_FILES ? attributeToFullDisk(request, result) : result,
-  lacksWatchFiles,
-  waitForWatchFiles,
-  localWatchSlot,
+  lacksWatchFiles: connections.lacksWatchFiles,
+  waitForWatchFiles: connections.waitForWatchFiles,
+  localWatchSlot: connections.localWatchSlot,
 };
 
 const groupSizes = [5, 3, 1] as const;
@@ -67,10 +54,13 @@ const groupSizes = [5, 3, 1] as const;
 /** On a cluster, MEMBERS does not reduce the size of `default` or the registry. */
 function groupSize(env: NodesEnv, tenant: string): GroupSize {
   const chosen = configOf(env).members;
-  const list = nodeList(env);
+  const list = cluster.nodeList(env);
   if (list === null) return chosen ?? defaultGroupSize;
   if (chosen !== undefined && tenant !== systemTenant && !isDefaultId(tenant)) return chosen;
   // In a cluster that has shrunk below three nodes, a tenant gets its other members when nodes are added.
-  const nodes = Math.max(Math.min(list.ring.length, defaultGroupSize), joinedNodes(list).length);
+  const nodes = Math.max(
+    Math.min(list.ring.length, defaultGroupSize),
+    cluster.joinedNodes(list).length,
+  );
   return groupSizes.find((size) => size <= nodes || size === chosen) ?? 1;
 }
