@@ -58,21 +58,22 @@ export interface ListEnv extends ServerVariables {
 export const firstSlotOfJoined = 1_000;
 export const firstVersion = 1;
 
-let newest: { readonly started: string; readonly list: NodeList; header?: string } | null = null;
+/** The newest list, by the value of NODES that it descends from. A node's process has only one such value. */
+const newest = new Map<string | undefined, { readonly list: NodeList; header?: string }>();
 
 /** Returns null unless this is a node of a cluster. */
 export function nodeList(env: ListEnv): NodeList | null {
   const { nodes } = configOf(env);
   if (nodes === undefined) return null;
-  if (newest?.started !== nodes) newest = { started: nodes, list: JSON.parse(nodes) as NodeList };
-  return newest.list;
+  if (!newest.has(nodes)) newest.set(nodes, { list: JSON.parse(nodes) as NodeList });
+  return newest.get(nodes)?.list ?? null;
 }
 
 /** Ignores the list if this node already has a newer one. */
 export function adoptList(env: ListEnv, list: NodeList): void {
   const known = nodeList(env);
-  if (!newest || !known || known.version >= list.version) return;
-  newest = { started: newest.started, list };
+  if (!known || known.version >= list.version) return;
+  newest.set(configOf(env).nodes, { list });
   const body = JSON.stringify(list);
   // If this write fails, the node starts with an older list, and the other nodes send it this one
   // again.
@@ -87,9 +88,10 @@ export function haveNodesChanged(env: ListEnv): boolean {
 /** Encodes the list for a header. */
 export function encodeList(env: ListEnv): string {
   const list = nodeList(env);
-  if (newest === null) return '';
-  newest.header ??= encodeURIComponent(JSON.stringify(list));
-  return newest.header;
+  const known = newest.get(configOf(env).nodes);
+  if (!known) return '';
+  known.header ??= encodeURIComponent(JSON.stringify(list));
+  return known.header;
 }
 
 export function decodeList(text: string): NodeList {

@@ -4,26 +4,19 @@
  * Each site has a router with its own caches, and all routers run at once: the asynchronous context of the running
  * code selects the isolate. In a call's `from`, a negative number is the router or the jobs at that site.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
 import {
+  adoptList,
   encodeList,
-  founderSlots,
-  furtherSlots,
-  haveNodesChanged,
-  isInherited,
-  isLeaving,
-  isOnRemovedNode,
   isRemoved,
   joinedNodes,
   type NodeList,
   nodeList,
-  nodeNameOf,
   nodeOf,
   suffixOf,
-  witnessSlots,
 } from '../../../src/common/cluster/node-list.ts';
 import {
-  isAcceptedByMajority,
   nodeHeaders,
   pingStatus,
   rebuildPaths,
@@ -39,27 +32,34 @@ import {
   systemTenant,
   type TenantId,
 } from '../../../src/common/protocol/member.ts';
-import { restartSteadyClock } from '../../../src/common/runtime/clock.ts';
+import { dateMs, restartSteadyClock } from '../../../src/common/runtime/clock.ts';
 import { enterIsolate, Isolate } from '../../../src/common/runtime/isolate.ts';
+import type { MemberControl } from '../../../src/control/member-control.ts';
 import { MemberBatches } from '../../../src/group/batches.ts';
+import { cloudflareRouting } from '../../../src/group/routing.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { numericId } from '../../../src/node-do/ids.ts';
-import type { Founding, Platform, Reports } from '../../../src/node-do/platform.ts';
+import type { Platform, Reports } from '../../../src/node-do/platform.ts';
+import { cloudflareServices, type NodeServices } from '../../../src/node-do/slot/hosting.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv, RouterOptions } from '../../../src/router/env.ts';
 import { rebuildState } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
-import { returnCheckOf } from '../../../src/self-hosted/member/return-check.ts';
+import { nodeHosting } from '../../../src/self-hosted/member/hosting.ts';
+import { nodeRouting } from '../../../src/self-hosted/routing/routing.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';
 import { Bucket, Deployment, minute } from '../disaster.ts';
 import type { Gate, Vars } from '../fleet.ts';
 
-/** Everything that connects a member to the control plane. The rest of `Reports` is only output. */
-type ControlPlane = Founding &
-  Pick<Platform, 'depth'> &
+/** The cluster models links and gauges itself, because the real ones are shared by everything in this process. */
+type Services = Omit<NodeServices, 'sharedLink' | 'registerGauges'>;
+
+/** Everything that connects a member to its hosting and the control plane. The rest of `Reports` is only output. */
+type ControlPlane = Services &
+  Pick<Platform, 'depth' | 'checkFounding'> &
   Omit<Reports, 'log' | 'beginSpan' | 'registerGauges'>;
 
 export interface Layout {
@@ -190,9 +190,7 @@ export class Sites extends Deployment {
   onWakeCall: () => void = () => {};
   onDamageReport: (group: Cluster, slot: number) => void = () => {};
   private list: NodeList | null = null;
-  /** The newest list of nodes that any node has stored, as JSON. */
-  private storedList = '';
-  /** The lists of the routers that have missed changes. */
+  /** The value of NODES for each router that has missed changes. */
   readonly staleLists = new Map<number, string>();
   /** The nodes that cannot list their slots, as in 0.5.0. */
   readonly olderNodes = new Set<number>();
@@ -202,18 +200,10 @@ export class Sites extends Deployment {
   private readonly hosted = new Map<number, Set<string>>();
 
   constructor(seed: number, layout: Layout) {
-    super(new Bucket(), { ...layout.vars, ...nodeVars(layout.nodes) }, undefined, seed);
+    super(new Bucket(), { ...layout.vars, ...hostingVars(layout.nodes) }, undefined, seed);
     this.layout = layout;
-    if (this.vars.NODES !== undefined) {
-      this.storedList = this.vars.NODES;
-      Object.assign(
-        this.vars,
-        liveNodes(() => this.storedList),
-      );
-    }
     // Nothing that an earlier run has left in a module may affect this one.
     restartSteadyClock();
-    nodeList({ NODES: 'null' });
     const outside = new Isolate();
     enterIsolate({
       get caches() {
@@ -309,8 +299,7 @@ export class Sites extends Deployment {
       if (process.callsLeft-- === 0) this.crashRouter(site);
       return process.callsLeft < 0 ? null : meter;
     });
-    const stale =
-      this.staleLists.has(site) && liveNodes(() => this.staleLists.get(site) ?? this.storedList);
+    const stale = this.staleLists.has(site) && { NODES: this.staleLists.get(site) };
     return Promise.race([
       process.crash.promise,
       running.run(process, work, { ...env, ...stale, route } as RouterEnv),
@@ -319,7 +308,7 @@ export class Sites extends Deployment {
 
   /** The site's router keeps the present list of nodes until a call returns a newer one, or `work` is done. */
   async withStaleList(site: number, work: () => Promise<unknown>): Promise<void> {
-    this.staleLists.set(site, this.storedList);
+    this.staleLists.set(site, separateList(nodeList(this.vars) as NodeList));
     await work();
     this.staleLists.delete(site);
   }
@@ -401,8 +390,8 @@ export class Sites extends Deployment {
     const control = this.newControl(id, instance, () => env);
     const served = { id, counters: instance.counters, isSampled: false };
     this.served.push(served);
-    const check = returnCheckOf(env, id, instance.slot);
     return {
+      ...this.servicesOf(id, instance, env, control, run),
       depth: () => instance.invocation.assumedDepth,
       runJobs: (health) => start(() => control.runJobs(health)),
       reportUsage: (usage) => run(() => control.reportUsage(usage)).catch(() => false),
@@ -417,20 +406,44 @@ export class Sites extends Deployment {
           run(() => control.onMemberStart(id, learners));
         }),
       checkFounding: () => run(() => control.checkFounding(id, instance.invocation.depth)),
-      mayFound: async () => !haveNodesChanged(env) || isAcceptedByMajority(env),
-      furtherSlots: () => furtherSlots(env),
-      founderSlots: () => founderSlots(env, id),
-      isLeaving: () => isLeaving(env),
-      isInherited: () => isInherited(env, id, instance.slot),
-      isOnRemovedNode: (slot) => isOnRemovedNode(env, id, slot),
+    };
+  }
+
+  /** Returns the product's own services. `run` selects the isolate of the member's node. */
+  private servicesOf(
+    tenant: TenantId,
+    instance: Instance,
+    env: RouterEnv,
+    control: MemberControl,
+    run: <T>(work: () => T) => T,
+  ): Services {
+    const { slot: place, counters } = instance;
+    /** Nothing resumes an instance that has stopped. */
+    const whileRunning = <T>(work: () => Promise<T>) =>
+      run(work).finally(() => instance.isStopped && new Promise(() => {}));
+    const member = {
+      env,
+      name: { tenant, place, suffix: suffixOf(env, tenant, place) },
+      counters,
+      now: () => instance.clock.now(),
+      isClockWrong: (isRecovered: boolean) => whileRunning(() => control.isClockWrong(isRecovered)),
+    };
+    const {
+      sharedLink: _link,
+      registerGauges: _gauges,
+      ...services
+    }: NodeServices = this.layout.nodes > 0 ? nodeHosting(member).services : cloudflareServices;
+    const { clockSetAt, load, returnCheck: check } = services;
+    return {
+      ...services,
+      clockSetAt: clockSetAt && (() => whileRunning(clockSetAt)),
+      load: () => run(load),
       returnCheck: {
         isDue: () => run(check.isDue),
         complete: () => run(check.complete),
         isSilent: (slot) => run(() => check.isSilent(slot)),
         recordQuery: (...query) => run(() => check.recordQuery(...query)),
       },
-      witnessSlots: () => witnessSlots(env, id),
-      nodeNameOf: (slot) => nodeNameOf(env, id, slot),
     };
   }
 
@@ -473,9 +486,10 @@ export class Sites extends Deployment {
   }
 
   private storeList(site: number, text: string): void {
-    const versionOf = (list: string) => (JSON.parse(list) as NodeList).version;
-    if (versionOf(text) > versionOf(this.storedList)) this.storedList = text;
-    if (this.staleLists.has(site)) this.staleLists.set(site, text);
+    const list = JSON.parse(text) as NodeList;
+    const stale = this.staleLists.get(site);
+    adoptList(this.vars, list);
+    if (stale) adoptList({ NODES: stale }, list);
   }
 
   private async callNode(from: number, to: number, url: string): Promise<Response> {
@@ -492,7 +506,7 @@ export class Sites extends Deployment {
     if (url.endsWith(tenantsPath)) return Response.json([...this.hostedAt(to)]);
     return new Response(null, {
       status: pingStatus,
-      headers: { [nodeHeaders.nodes]: encodeList(this.vars) },
+      headers: { [nodeHeaders.nodes]: encodeList(this.vars), [nodeHeaders.time]: String(dateMs()) },
     });
   }
 
@@ -536,21 +550,25 @@ const bucketsOf = ({ BACKUPS }: RouterEnv) => ({ BACKUPS, BACKUPS_EU: BACKUPS })
 
 export const peerUrlOf = (node: number) => `http://n${node}:2380`;
 
-/**
- * The product caches one list for the process, and parses NODES again whenever it gets another value. This value
- * yields the current text each time, so several nodes with different lists can share the process.
- */
-function liveNodes(read: () => string): Partial<RouterEnv> {
-  return { NODES: { toString: read } as unknown as string };
+let listCount = 0;
+
+/** The process remembers the newest list for each value of NODES, so trailing whitespace makes this one unique. */
+function separateList(list: NodeList): string {
+  const padding = (++listCount).toString(2).replaceAll('0', ' ').replaceAll('1', '\t');
+  return JSON.stringify(list) + padding;
 }
 
-function nodeVars(count: number): Partial<RouterEnv> {
-  if (count === 0) return {};
+const servingSince = 1;
+
+function hostingVars(count: number): Partial<RouterEnv> {
+  if (count === 0) return { routing: cloudflareRouting };
   const numbers = Array.from({ length: count }, (_, at) => at + 1);
   const ring = numbers.map((node) => ({ node, since: 1 }));
   const nodes = numbers.map((number) => ({ number, name: `n${number}`, url: peerUrlOf(number) }));
   return {
-    NODES: JSON.stringify({ version: 1, next: count + 1, ring, nodes }),
-    SERVING_SINCE: '1',
+    routing: nodeRouting,
+    NODES: separateList({ version: 1, next: count + 1, ring, nodes }),
+    SERVING_SINCE: String(servingSince),
+    SERVING_TIME: { fetch: async () => new Response(String(dateMs() - servingSince)) },
   };
 }
