@@ -30,7 +30,12 @@ import { build, type Plugin } from 'esbuild';
 import { tenantFileSchema } from '../src/router/openapi/tenant-file.ts';
 import { buildConsole } from './build-console.ts';
 import { buildTypes } from './build-types.ts';
-import { buildWorkerModules, readCompatibility, workerBuild } from './build-worker.ts';
+import {
+  buildWorkerModules,
+  readCompatibility,
+  withoutDocComments,
+  workerBuild,
+} from './build-worker.ts';
 
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
@@ -155,7 +160,7 @@ async function buildTesting(): Promise<void> {
 
 /** esbuild keeps the doc comments of class members, which would end up in each user's bundle. */
 function removeDocComments(path: string): void {
-  writeFileSync(path, readFileSync(path, 'utf8').replace(/^ +\/\*\*\s.*?\*\/\n/gms, ''));
+  writeFileSync(path, withoutDocComments(readFileSync(path, 'utf8')));
 }
 
 async function buildClient(): Promise<void> {

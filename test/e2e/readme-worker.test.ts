@@ -5,10 +5,10 @@
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { build } from 'esbuild';
+import { build, type Plugin } from 'esbuild';
 import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { buildWorkerModules, workerBuild } from '../../scripts/build-worker.ts';
+import { buildWorkerModules, withoutDocComments, workerBuild } from '../../scripts/build-worker.ts';
 import { sessionWorker } from '../support/documented-workers.ts';
 import { releasedText } from '../support/released-worker.ts';
 
@@ -23,11 +23,21 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
+const shippedClient: Plugin = {
+  name: 'shipped-client',
+  setup: ({ onLoad }) =>
+    onLoad({ filter: /client.[\w-]+\.ts$/ }, ({ path }) => ({
+      contents: withoutDocComments(readFileSync(path, 'utf8')),
+      loader: 'ts',
+    })),
+};
+
 async function bundle(contents: string): Promise<string> {
   const { outputFiles } = await build({
     ...workerBuild,
     stdin: { contents, loader: 'ts', resolveDir: directory },
     keepNames: true,
+    plugins: [shippedClient],
     alias: {
       'quorate/client': './client/index.ts',
       'quorate/client/rate-limit': './client/entries/rate-limit.ts',
