@@ -8,6 +8,7 @@ import { fetchHandlerAt } from './router/entry.ts';
 // biome-ignore lint/performance/noBarrelFile: the runtime looks for the classes here
 export { KV } from './entrypoints/kv.ts';
 export { RaftNode } from './entrypoints/member.ts';
-export { DiskDoor, PeerDoor } from './entrypoints/node.ts';
+export { DiskDoor } from './self-hosted/endpoints/disk-entrypoint.ts';
+export { PeerDoor } from './self-hosted/endpoints/peer-entrypoint.ts';
 
 export default { fetch: fetchHandlerAt('', { isClone: true }), connect: refuseTunnel };

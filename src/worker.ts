@@ -10,10 +10,11 @@ import { tenantIdIn } from './embed/arguments.ts';
 import type { AnyEnv, QuorateEnv, TenantById } from './embed/open-store.ts';
 import { KV as Namespace } from './entrypoints/kv.ts';
 import { RaftNode as Member } from './entrypoints/member.ts';
-import { DiskDoor as Disk, PeerDoor as Door } from './entrypoints/node.ts';
 import { refuseTunnel } from './router/app.ts';
 import { narrowGrant } from './router/auth/grant.ts';
 import { fetchHandlerAt } from './router/entry.ts';
+import { DiskDoor as Disk } from './self-hosted/endpoints/disk-entrypoint.ts';
+import { PeerDoor as Door } from './self-hosted/endpoints/peer-entrypoint.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
 export * from './embed/open-store.ts';

@@ -4,8 +4,9 @@ import * as runtime from 'cloudflare:workers';
 import { type FoundingVerdict, parseMemberName, type TenantId } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
+import { configureClock } from '../common/runtime/clock.ts';
 import { worker } from '../common/runtime/own-export.ts';
-import { isSelfHosted, lacksFlag } from '../common/settings/config.ts';
+import { configOf, isSelfHosted, lacksFlag } from '../common/settings/config.ts';
 import { platform } from '../common/tracing/spans.ts';
 import { MemberControl } from '../control/member-control.ts';
 import { RaftNodeBase, type RaftNodeEnv } from '../node-do/raft-node.ts';
@@ -24,9 +25,10 @@ export class RaftNode extends RaftNodeBase {
   declare private createdControl: MemberControl | undefined;
 
   constructor(ctx: DurableObjectState, env: RaftNodeEnv) {
-    super(ctx, env, (member) =>
-      (isSelfHosted(member.env) ? nodeHosting : cloudflareHosting)(member),
-    );
+    super(ctx, env, (member) => {
+      configureClock(configOf(member.env));
+      return (isSelfHosted(member.env) ? nodeHosting : cloudflareHosting)(member);
+    });
   }
 
   private memberControl(): MemberControl {

@@ -69,6 +69,9 @@ export function nodeList(env: ListEnv): NodeList | null {
   return newest.get(nodes)?.list ?? null;
 }
 
+export const ownNodeName = (env: ListEnv) =>
+  nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name;
+
 /** Ignores the list if this node already has a newer one. */
 export function adoptList(env: ListEnv, list: NodeList): void {
   const known = nodeList(env);

@@ -5,14 +5,15 @@
  * queue is bounded. Spans that do not fit, or that the collector rejects, are dropped and counted.
  */
 
-import { type ListEnv, nodeList } from '../cluster/node-list.ts';
 import { dateMs, sleep } from '../runtime/clock.ts';
 import { perIsolate } from '../runtime/isolate.ts';
 import { configOf } from '../settings/config.ts';
 import type { Variables } from '../settings/settings.ts';
 import { abortAfter } from '../util/abort-after.ts';
 
-export interface OtlpEnv extends ListEnv, Variables {
+export interface OtlpEnv extends Variables {
+  /** Returns the name of this node, if it is part of a cluster. */
+  nodeName?(): string | undefined;
   /**
    * The binding for calls to the collector. The default is the runtime's `fetch`, which reaches
    * only public addresses.
@@ -113,10 +114,9 @@ export function parseHeaderList(list = ''): Record<string, string> {
 
 /** Builds an ExportTraceServiceRequest. */
 function requestOf(env: OtlpEnv, spans: readonly EndedSpan[]): object {
-  const node = nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name;
   const resource = {
     'service.name': configOf(env).serviceName,
-    'service.instance.id': node,
+    'service.instance.id': env.nodeName?.(),
   };
   const scopeSpans = [{ scope: { name: 'quorate' }, spans: spans.map(spanOf) }];
   return { resourceSpans: [{ resource: { attributes: attributesOf(resource) }, scopeSpans }] };

@@ -2,7 +2,7 @@
  * A running member of a group: the core, the log, the state machine, and the turn that connects
  * them.
  *
- * A turn is synchronous: core input -> take() -> SQL -> send -> respond (docs/decisions/host.md).
+ * A turn is synchronous: core input -> propose -> take() -> SQL -> send -> respond (docs/decisions/host.md).
  * All its writes are one transaction, and everything visible is created after them, so the
  * platform's output gate holds it until they are durable. A turn that throws aborts this instance.
  *

@@ -1,21 +1,40 @@
-/** Receives the reports of `quorate serve` about the disk (common/cluster/disk.ts), on a private socket. */
+/** Receives the reports of `quorate serve`, such as those about the disk, and the relay's frames, on a private socket. */
 
 import { WorkerEntrypoint } from 'cloudflare:workers';
 import { databaseRoom } from '../../common/cluster/database-room.ts';
 import { type DiskSpace, diskPaths, setDiskSpace } from '../../common/cluster/disk.ts';
 import { listLocalSlots } from '../../common/cluster/local-tenants.ts';
 import { nodeOf } from '../../common/cluster/node-list.ts';
-import type { NodesEnv } from '../../common/cluster/nodes.ts';
 import { type FilesReport, spareFiles } from '../../common/cluster/spare-files.ts';
 import { memberPaths } from '../../common/protocol/member.ts';
-import { configOf, readEnv } from '../../common/settings/config.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { backlogPath, framesPath } from '../../common/wire/relay-frames.ts';
+import { ownEnv } from '../../entrypoints/config.ts';
+import { fetchHandlerAt } from '../../router/entry.ts';
+import type { WorkerEnv } from '../../router/env.ts';
 import { closeAllSockets } from '../member/open-sockets.ts';
 import { stubOf } from '../stubs.ts';
+import { serveFrames } from './frames.ts';
+import { recordOutage } from './outage-alerts.ts';
+import { recordBacklog } from './relay-refusals.ts';
 
-export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
+let serve: ReturnType<typeof fetchHandlerAt> | undefined;
+
+export class DiskDoor extends WorkerEntrypoint<WorkerEnv> {
   override async fetch(request: Request): Promise<Response> {
+    const env = ownEnv(this.env);
     const { pathname } = new URL(request.url);
-    if (pathname === diskPaths.resume) await this.resumeMembers();
+    if (pathname === framesPath)
+      return serveFrames(request, this.ctx, (framed, ctx) => {
+        serve ??= fetchHandlerAt('');
+        return serve(framed, env, ctx);
+      });
+    if (pathname === diskPaths.outage) {
+      const isDone = await recordOutage(env, await request.json());
+      return new Response(null, { status: isDone ? 204 : 503 });
+    }
+    if (pathname === backlogPath) await recordBacklog(env, await request.json());
+    else if (pathname === diskPaths.resume) await this.resumeMembers();
     else if (pathname === diskPaths.files) {
       const report = (await request.json()) as FilesReport;
       spareFiles().own = report.spare;
@@ -29,7 +48,7 @@ export class DiskDoorBase extends WorkerEntrypoint<NodesEnv> {
 
   /** Wakes one member at a time, so that client requests are served meanwhile. */
   private async resumeMembers(): Promise<void> {
-    const env = readEnv(this.env);
+    const env = ownEnv(this.env);
     for (const slot of await listLocalSlots(env)) {
       const node = nodeOf(env, slot.tenant, slot.place);
       if (node !== null && node !== configOf(env).node) continue;

@@ -12,15 +12,14 @@ import {
   decodeList,
   encodeList,
   hasLeft,
+  nodeList,
   nodeOf,
 } from '../../common/cluster/node-list.ts';
 import { nodeLoad } from '../../common/cluster/node-load.ts';
 import {
-  type CopyVerdict,
   copiesPath,
   memberUrl,
   misdirectedStatus,
-  type NodesEnv,
   nodeHeaders,
   pingStatus,
   rebuildPaths,
@@ -32,19 +31,24 @@ import { reportedFilesMax, spareFiles } from '../../common/cluster/spare-files.t
 import { parseMemberName, type TenantId } from '../../common/protocol/member.ts';
 import { NotSent } from '../../common/protocol/not-sent.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
-import { configOf, readEnv } from '../../common/settings/config.ts';
+import { configOf } from '../../common/settings/config.ts';
+import { ownEnv } from '../../entrypoints/config.ts';
+import type { RouterEnv, WorkerEnv } from '../../router/env.ts';
 import { stubOf } from '../stubs.ts';
+import { admitNode } from './admit-node.ts';
+import { copyVerdictOf } from './copies.ts';
+import { beginRebuild, finishRebuild, rebuildState } from './rebuild/cluster.ts';
 
 const encoder = new TextEncoder();
 
-export class PeerDoorBase<Env extends NodesEnv = NodesEnv> extends WorkerEntrypoint<Env> {
+export class PeerDoor extends WorkerEntrypoint<WorkerEnv> {
   override async fetch(request: Request): Promise<Response> {
-    const env = readEnv(this.env);
+    const env = ownEnv(this.env);
     const header = (name: keyof typeof nodeHeaders) => request.headers.get(nodeHeaders[name]) ?? '';
     const { clusterId, clusterSecret, clientUrl, node } = configOf(env);
     const secret = encoder.encode(clusterSecret);
     if (secret.length === 0 || !equalBytes(encoder.encode(header('secret')), secret))
-      return this.admit(request);
+      return admitNode(request, env);
     if (header('nodes') !== '' && !hasLeft(env, header('from')))
       adoptList(env, decodeList(header('nodes')));
     const isForThisNode = header('cluster') === clusterId && header('node') === String(node);
@@ -56,9 +60,11 @@ export class PeerDoorBase<Env extends NodesEnv = NodesEnv> extends WorkerEntrypo
       if (pathname.startsWith(slotsPath))
         return Response.json(await listLocalSlots(env, pathname.slice(slotsPath.length)));
       if (pathname.startsWith(copiesPath))
-        return Response.json(await this.copyVerdict(pathname.slice(copiesPath.length) as TenantId));
+        return Response.json(
+          await copyVerdictOf(env, pathname.slice(copiesPath.length) as TenantId),
+        );
       if (Object.values(rebuildPaths).includes(pathname))
-        return Response.json(await this.rebuild(pathname));
+        return Response.json(await rebuild(env, pathname));
       if (url.endsWith(rotationPath) && env.DATA_FILES)
         return env.DATA_FILES.fetch(`http://files${rotationPath}`);
       const disk = isDiskFull() && { [nodeHeaders.diskFull]: 'true' };
@@ -89,26 +95,15 @@ export class PeerDoorBase<Env extends NodesEnv = NodesEnv> extends WorkerEntrypo
   }
 
   private respond(status: number, headers: Readonly<Record<string, string>> = {}): Response {
-    const all = { ...headers, [nodeHeaders.nodes]: encodeList(readEnv(this.env)) };
+    const all = { ...headers, [nodeHeaders.nodes]: encodeList(ownEnv(this.env)) };
     return new Response(null, { status, headers: all });
   }
+}
 
-  /**
-   * Handles a caller without the secret. Only the router can look up whether a node is expected.
-   */
-  protected async admit(_request: Request): Promise<Response> {
-    return new Response(null, { status: 403 });
-  }
-
-  /** Only the control plane can rebuild a cluster. */
-  protected async rebuild(_path: string): Promise<object> {
-    return { refusal: 'this Worker has no control plane' };
-  }
-
-  /** Only the router can query a whole group. */
-  protected async copyVerdict(_tenant: TenantId): Promise<CopyVerdict> {
-    return 'unknown';
-  }
+async function rebuild(env: RouterEnv, path: string): Promise<object> {
+  if (path === rebuildPaths.state) return rebuildState(env);
+  const refusal = await (path === rebuildPaths.begin ? beginRebuild : finishRebuild)(env);
+  return { refusal, list: nodeList(env) };
 }
 
 /** Reports a node that is busy or has few files to the caller's router. Other responses are not copied. */

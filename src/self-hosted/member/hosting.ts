@@ -7,7 +7,6 @@ import { nodeLoad } from '../../common/cluster/node-load.ts';
 import { isAcceptedByMajority } from '../../common/cluster/nodes.ts';
 import { isScratchId } from '../../common/protocol/drill.ts';
 import { memberName, systemTenant } from '../../common/protocol/member.ts';
-import { configOf } from '../../common/settings/config.ts';
 import { unknownPathResponse } from '../../common/wire/short-messages.ts';
 import type { HostedMember, Hosting, NodeServices } from '../../node-do/slot/hosting.ts';
 import { ReusedStubs } from '../reused-stubs.ts';
@@ -28,8 +27,7 @@ export function nodeHosting(member: HostedMember): Hosting {
     services: servicesOf(member, remote),
     isHostedHere: cluster.isHostedHere(env, name),
     clockNeedsIo: false,
-    nodeName: () =>
-      cluster.nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name,
+    nodeName: () => cluster.ownNodeName(env),
     noteCall: () => databaseRoom().noteCall(objectName),
     stub: (slot, hint) => stubOf(env, name.tenant, slot, hint),
     callPeer(slot, body, timeoutMs, post) {

@@ -82,6 +82,7 @@ export const layers: Readonly<Record<string, Layer>> = {
   },
   'src/self-hosted/endpoints': {
     layers: [
+      choice,
       'src/router',
       'src/control',
       'src/group',
@@ -268,7 +269,7 @@ const variableUse = new RegExp(
 /** These layers learn where they run only from `Routing` and `Hosting`. */
 const portableCode = /^src\/(raft|kv|group|node-do)\//;
 const hostingTest =
-  /\b(isSelfHosted|NOTES|DATA_FILES|SERVING_TIME)\b|(configOf\([^()]*\)|\bconfig)\.(platform|nodes?)\b|\b(platform|nodes?)\b[^{}]*\} = configOf\(/;
+  /\b(isSelfHosted|configureClock|NOTES|DATA_FILES|SERVING_TIME|NETWORK)\b|(configOf\(([^()]|\([^()]*\))*\)|\bconfig)\.(platform|nodes?|cluster\w+)\b|\b(platform|nodes?|cluster\w+)\b[^{}]*\} = config(Of\(|;)/;
 
 function hostingViolations(path: string, source: string): string[] {
   const imported = importsOf(source).filter((specifier) => specifier.includes('/common/cluster/'));
@@ -295,6 +296,12 @@ export function violations(path: string, source: string): string[] {
   if (workerCode.test(path) && source.includes('AbortSignal.timeout('))
     found.push(`${path}: AbortSignal.timeout keeps an object awake, so use abortAfter`);
   if (portableCode.test(path)) found.push(...hostingViolations(path, source));
+  // The layers above import the rest of src/common, so it must not lead them to the node list.
+  if (
+    /^src\/common\/(?!cluster\/)/.test(path) &&
+    importsOf(source).some((to) => /\/cluster\//.test(to))
+  )
+    found.push(`${path}: depends on the hosting (src/common/cluster)`);
   if (layer.deterministic) {
     const code = withoutCommentsAndStrings(source);
     for (const name of forbiddenNames) {
