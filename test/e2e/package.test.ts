@@ -667,7 +667,7 @@ describe('the package quorate-worker', () => {
 
   it('injects the faults of examples/customers', async () => {
     const project = createProject({ example: 'customers' }, lightDir);
-    expect(await runVitest(project, 'faults.test')).toMatch(/Tests +\d+ passed/);
+    expect(await runVitest(project, 'faults.test')).toContain('4 passed');
   });
 });
 
