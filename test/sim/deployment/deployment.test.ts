@@ -97,7 +97,8 @@ test.for([110, 150])('seed %i grows and shrinks a cluster', { tags: 'nightly' },
 test.for([
   [101, 'all nodes replaced behind a stale router'],
   [102, 'tenants opened after a creation in the EU'],
-  [103, 'last writes during a registry outage'],
+  // Seed 103 sets HOURLY_REPORTS=false, with which a round would make up for the missing report.
+  [183, 'last writes during a registry outage'],
   [104, 'removal of the only node of an implicit tenant'],
 ] as const)('seed %i: %s', { tags: 'nightly', timeout: 300_000 }, async ([seed, title]) => {
   expect(await check(seed)).toContain(title);
