@@ -91,7 +91,7 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
       release();
       expect(await title.textContent()).toBe('Metrics and traces');
       await page.goto(`${server.url}/docs/#/no-such-page/`);
-      await title.getByText('Quickstart').waitFor();
+      await title.getByText('Create a project').waitFor();
     });
   });
 
