@@ -2,17 +2,19 @@
 import type { JSX } from 'preact';
 import { isMoveKey } from '../../../../src/common/transfer/move/state.ts';
 import { route } from '../../../core/route.ts';
+import { onDemand } from '../../../shared/on-demand.tsx';
 import { useQuery } from '../../../shared/query.tsx';
 import { NewKey } from '../edit/new-key.tsx';
 import { PlanView } from '../edit/plan-view.tsx';
 import { Staged } from '../edit/staged.tsx';
-import { Transfer } from '../edit/transfer.tsx';
 import { moveWarnings } from '../state/moves.ts';
 import type { Store } from '../state/store.ts';
 import { task } from '../state/view.ts';
 import { FolderView } from './folder-view.tsx';
 import { KeyView } from './key-view.tsx';
 import { Title } from './title.tsx';
+
+const Transfer = onDemand(async () => (await import('../later.ts')).Transfer);
 
 export function Detail({ store }: { readonly store: Store }): JSX.Element {
   const { path } = route.value;

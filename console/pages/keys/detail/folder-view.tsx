@@ -4,9 +4,7 @@ import { baseOf, token } from '../../../core/service.ts';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notifyError } from '../../../shared/toasts.tsx';
 import type { Store } from '../state/store.ts';
-import { revisionRange, task } from '../state/view.ts';
-import { planDelete } from '../write/folders.ts';
-import type { Plan } from '../write/plan.ts';
+import { previewPlan, revisionRange, task } from '../state/view.ts';
 import { ChangeHistory } from './change-history.tsx';
 import { ChangedKeys } from './changed-keys.tsx';
 import { Title } from './title.tsx';
@@ -48,15 +46,6 @@ export function FolderView({
   );
 }
 
-/** Opens the preview of a plan once it has been prepared. */
-export async function previewPlan(pendingPlan: Promise<Plan>): Promise<void> {
-  try {
-    task.value = { kind: 'plan', plan: await pendingPlan };
-  } catch (error) {
-    notifyError(error, 'Could not prepare the changes');
-  }
-}
-
 function Actions({ store, path }: { readonly store: Store; readonly path: string }): JSX.Element {
   const { at } = revisionRange();
   const { tenant } = store;
@@ -71,7 +60,7 @@ function Actions({ store, path }: { readonly store: Store; readonly path: string
       <button
         type="button"
         onClick={() =>
-          void import('../write/export.ts')
+          void import('../later.ts')
             .then(({ download }) => download(tenant, path, at))
             .catch((error) => notifyError(error, 'Export failed'))
         }
@@ -82,7 +71,11 @@ function Actions({ store, path }: { readonly store: Store; readonly path: string
         <button
           type="button"
           class="is-bad"
-          onClick={() => void previewPlan(planDelete(tenant, path))}
+          onClick={() =>
+            void previewPlan(
+              import('../later.ts').then(({ planDelete }) => planDelete(tenant, path)),
+            )
+          }
         >
           Delete…
         </button>

@@ -5,11 +5,11 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { type Format, formatLabels } from '../../../../src/common/transfer/formats.ts';
 import { Choice } from '../../../shared/choice.tsx';
-import { previewPlan } from '../detail/folder-view.tsx';
 import { Title } from '../detail/title.tsx';
 import type { Store } from '../state/store.ts';
-import { task } from '../state/view.ts';
+import { previewPlan, task } from '../state/view.ts';
 import { planCopy, planSync } from '../write/folders.ts';
+import { planImport } from '../write/import.ts';
 
 type TransferMode = 'copy' | 'move' | 'bring' | 'import';
 
@@ -41,10 +41,8 @@ export function Transfer({
     mode === 'import' ? file !== null : isOtherLocation && (mode === 'bring' || folder !== '');
   const target = folder === '' || folder.endsWith('/') ? folder : `${folder}/`;
   const plan = async () => {
-    if (mode === 'import' && file) {
-      const { planImport } = await import('../write/import.ts');
+    if (mode === 'import' && file)
       return planImport(currentTenant, path, file, { format: format || undefined, overwrites });
-    }
     if (mode === 'bring')
       return planSync({ tenant: currentTenant, path }, { tenant, path: target }, deletesExtra);
     return planCopy(currentTenant, path, target, mode === 'move');

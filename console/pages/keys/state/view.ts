@@ -1,6 +1,7 @@
 /** The UI state of the Keys page that is not part of its URL. */
 import { signal } from '@preact/signals';
 import { navigate, route } from '../../../core/route.ts';
+import { notifyError } from '../../../shared/toasts.tsx';
 import type { Plan } from '../write/plan.ts';
 
 export type Order = 'tree' | 'names' | 'latest';
@@ -24,6 +25,15 @@ export type Task =
   | { readonly kind: 'transfer'; readonly path: string };
 
 export const task = signal<Task | null>(null);
+
+/** Opens the preview of a plan once it has been prepared. */
+export async function previewPlan(pendingPlan: Promise<Plan>): Promise<void> {
+  try {
+    task.value = { kind: 'plan', plan: await pendingPlan };
+  } catch (error) {
+    notifyError(error, 'Could not prepare the changes');
+  }
+}
 
 export interface RevisionRange {
   /** The displayed revision, or null for the current state. */
