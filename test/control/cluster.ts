@@ -45,16 +45,13 @@ export function listOf(count: number, ring = count): NodeList {
   };
 }
 
-let clusters = 0;
-
 /** The router runs on a node that is up. */
 export class Nodes extends Fleet {
   private down: readonly number[] = [];
 
   constructor(list = listOf(3), vars: Partial<RouterEnv> = {}, options: FleetOptions = {}) {
-    // The process remembers the newest list for each value of NODES, so each cluster has its own.
-    const NODES = JSON.stringify(list) + ' '.repeat(++clusters);
-    super(1, { MEMBERS: '', NODES, NODE: '1', ...vars }, options);
+    const NODES = JSON.stringify(list);
+    super(1, { MEMBERS: '', NODES, listCache: {}, NODE: '1', ...vars }, options);
     vi.spyOn(console, 'error').mockImplementation(() => {});
     beginIsolate();
   }

@@ -27,9 +27,6 @@ beforeEach(() => {
 
 afterEach(restoreClock);
 
-let clusters = 0;
-
-/** The process remembers the newest list for each value of NODES, so each cluster has its own. */
 function nodes(count = 3): Partial<RouterEnv> {
   const numbers = Array.from({ length: count }, (_, at) => at + 1);
   const list = {
@@ -38,7 +35,7 @@ function nodes(count = 3): Partial<RouterEnv> {
     ring: numbers.map((node) => ({ node, since: 1 })),
     nodes: numbers.map((number) => ({ number, name: `n${number}`, url: `http://n${number}` })),
   };
-  return { NODES: JSON.stringify(list) + ' '.repeat(++clusters), NODE: '1' };
+  return { NODES: JSON.stringify(list), listCache: {}, NODE: '1' };
 }
 
 const create = (spec: object, vars: Partial<RouterEnv> = {}) =>

@@ -173,17 +173,15 @@ describe('a restored tenant without a record', () => {
 });
 
 describe('on a cluster of nodes', () => {
-  let clusters = 0;
   const listOf = (numbers: number[], version: number): NodeList => ({
     version,
     next: 5,
     ring: [1, 2, 3].map((node) => ({ node, since: 1 })),
     nodes: numbers.map((number) => ({ number, name: `n${number}`, url: `http://n${number}` })),
   });
-  /** The process remembers the newest list for each value of NODES, so each cluster has its own. */
   const create = (size: number, vars = {}) => {
-    const NODES = JSON.stringify(listOf([1, 2, 3], 1)) + ' '.repeat(++clusters);
-    return Acme.create({ size }, { NODES, NODE: '1', ...vars });
+    const NODES = JSON.stringify(listOf([1, 2, 3], 1));
+    return Acme.create({ size }, { NODES, listCache: {}, NODE: '1', ...vars });
   };
   const slotAt = (acme: Acme, node: number) =>
     [1, 2, 3].find((slot) => nodeOf(acme.context.env, 'acme' as TenantId, slot) === node) ?? 0;

@@ -53,30 +53,39 @@ export interface ListEnv extends ServerVariables {
   readonly DATA_FILES?: Pick<Fetcher, 'fetch'>;
   /** A binding to the `quorate serve` process. It does not exist on Cloudflare. */
   readonly SERVING_TIME?: Pick<Fetcher, 'fetch'>;
+  /** Where a process runs several nodes, as a simulation does, each env says where its list is kept. */
+  readonly listCache?: ListCache;
+}
+
+export interface ListCache {
+  /** `started` is the value of NODES that the list descends from. */
+  newest?: { readonly started: string; readonly list: NodeList; header?: string };
 }
 
 export const firstSlotOfJoined = 1_000;
 export const firstVersion = 1;
 
-/** The newest list, by the value of NODES that it descends from. A node's process has only one such value. */
-const newest = new Map<string | undefined, { readonly list: NodeList; header?: string }>();
+const processCache: ListCache = {};
+
+function newestOf(env: ListEnv): ListCache['newest'] {
+  const { nodes } = configOf(env);
+  if (nodes === undefined) return undefined;
+  const cache = env.listCache ?? processCache;
+  if (cache.newest?.started !== nodes) cache.newest = { started: nodes, list: JSON.parse(nodes) };
+  return cache.newest;
+}
 
 /** Returns null unless this is a node of a cluster. */
-export function nodeList(env: ListEnv): NodeList | null {
-  const { nodes } = configOf(env);
-  if (nodes === undefined) return null;
-  if (!newest.has(nodes)) newest.set(nodes, { list: JSON.parse(nodes) as NodeList });
-  return newest.get(nodes)?.list ?? null;
-}
+export const nodeList = (env: ListEnv): NodeList | null => newestOf(env)?.list ?? null;
 
 export const ownNodeName = (env: ListEnv) =>
   nodeList(env)?.nodes.find(({ number }) => number === configOf(env).node)?.name;
 
 /** Ignores the list if this node already has a newer one. */
 export function adoptList(env: ListEnv, list: NodeList): void {
-  const known = nodeList(env);
-  if (!known || known.version >= list.version) return;
-  newest.set(configOf(env).nodes, { list });
+  const known = newestOf(env);
+  if (!known || known.list.version >= list.version) return;
+  (env.listCache ?? processCache).newest = { started: known.started, list };
   const body = JSON.stringify(list);
   // If this write fails, the node starts with an older list, and the other nodes send it this one
   // again.
@@ -90,10 +99,9 @@ export function haveNodesChanged(env: ListEnv): boolean {
 
 /** Encodes the list for a header. */
 export function encodeList(env: ListEnv): string {
-  const list = nodeList(env);
-  const known = newest.get(configOf(env).nodes);
+  const known = newestOf(env);
   if (!known) return '';
-  known.header ??= encodeURIComponent(JSON.stringify(list));
+  known.header ??= encodeURIComponent(JSON.stringify(known.list));
   return known.header;
 }
 

@@ -11,6 +11,7 @@ import {
   encodeList,
   isRemoved,
   joinedNodes,
+  type ListEnv,
   type NodeList,
   nodeList,
   nodeOf,
@@ -190,8 +191,8 @@ export class Sites extends Deployment {
   onWakeCall: () => void = () => {};
   onDamageReport: (group: Cluster, slot: number) => void = () => {};
   private list: NodeList | null = null;
-  /** The value of NODES for each router that has missed changes. */
-  readonly staleLists = new Map<number, string>();
+  /** The list of each router that has missed changes. All others share one. */
+  readonly staleLists = new Map<number, ListEnv>();
   /** The nodes that cannot list their slots, as in 0.5.0. */
   readonly olderNodes = new Set<number>();
   private readonly processes = new Map<number, Process>();
@@ -299,7 +300,7 @@ export class Sites extends Deployment {
       if (process.callsLeft-- === 0) this.crashRouter(site);
       return process.callsLeft < 0 ? null : meter;
     });
-    const stale = this.staleLists.has(site) && { NODES: this.staleLists.get(site) };
+    const stale = this.staleLists.get(site);
     return Promise.race([
       process.crash.promise,
       running.run(process, work, { ...env, ...stale, route } as RouterEnv),
@@ -308,7 +309,7 @@ export class Sites extends Deployment {
 
   /** The site's router keeps the present list of nodes until a call returns a newer one, or `work` is done. */
   async withStaleList(site: number, work: () => Promise<unknown>): Promise<void> {
-    this.staleLists.set(site, separateList(nodeList(this.vars) as NodeList));
+    this.staleLists.set(site, listVars(nodeList(this.vars) as NodeList));
     await work();
     this.staleLists.delete(site);
   }
@@ -489,7 +490,7 @@ export class Sites extends Deployment {
     const list = JSON.parse(text) as NodeList;
     const stale = this.staleLists.get(site);
     adoptList(this.vars, list);
-    if (stale) adoptList({ NODES: stale }, list);
+    if (stale) adoptList(stale, list);
   }
 
   private async callNode(from: number, to: number, url: string): Promise<Response> {
@@ -550,13 +551,7 @@ const bucketsOf = ({ BACKUPS }: RouterEnv) => ({ BACKUPS, BACKUPS_EU: BACKUPS })
 
 export const peerUrlOf = (node: number) => `http://n${node}:2380`;
 
-let listCount = 0;
-
-/** The process remembers the newest list for each value of NODES, so trailing whitespace makes this one unique. */
-function separateList(list: NodeList): string {
-  const padding = (++listCount).toString(2).replaceAll('0', ' ').replaceAll('1', '\t');
-  return JSON.stringify(list) + padding;
-}
+const listVars = (list: NodeList): ListEnv => ({ NODES: JSON.stringify(list), listCache: {} });
 
 const servingSince = 1;
 
@@ -567,7 +562,7 @@ function hostingVars(count: number): Partial<RouterEnv> {
   const nodes = numbers.map((number) => ({ number, name: `n${number}`, url: peerUrlOf(number) }));
   return {
     routing: nodeRouting,
-    NODES: separateList({ version: 1, next: count + 1, ring, nodes }),
+    ...listVars({ version: 1, next: count + 1, ring, nodes }),
     SERVING_SINCE: String(servingSince),
     SERVING_TIME: { fetch: async () => new Response(String(dateMs() - servingSince)) },
   };
