@@ -12,11 +12,11 @@ import {
   tokenBucket,
 } from '../../client/entries/rate-limit.ts';
 import { connect, type LockHandle, QuorateError } from '../../client/index.ts';
+import { configOf } from '../../src/common/settings/config.ts';
 import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
-import { defaultSettings } from '../../src/node-do/settings.ts';
 import { dataOf } from '../../src/node-do/storage/entries.ts';
 import { LogRows } from '../../src/node-do/storage/log-rows.ts';
 import { openMachine } from '../../src/node-do/storage/open-machine.ts';
@@ -230,7 +230,7 @@ describe('a tenant begins to pack its stored responses (rules 19)', () => {
     ] as [number[], number][];
     for (const [at, [holders, rules]] of stages.entries()) {
       group.overrides = ({ slot }) => ({
-        settings: { ...defaultSettings, allowsRollback: holders.includes(slot) },
+        settings: { ...configOf(), allowsRollback: holders.includes(slot) },
       });
       group.stopAll();
       expect(await payUpTo(33 + at)).toEqual([rules, rules, rules]);

@@ -25,6 +25,7 @@ import type { ConversionError } from '../../src/common/reports/conversion.ts';
 import type { RegistryHealth } from '../../src/common/reports/registry-health.ts';
 import type { CountedUse, MemberReport } from '../../src/common/reports/usage.ts';
 import { SteadyClock } from '../../src/common/runtime/clock.ts';
+import { configOf } from '../../src/common/settings/config.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { Dispatcher } from '../../src/node-do/dispatch.ts';
 import type { Tuning } from '../../src/node-do/member/host.ts';
@@ -38,7 +39,7 @@ import {
   type Platform,
   thisCode,
 } from '../../src/node-do/platform.ts';
-import { defaultSettings, type MemberSettings } from '../../src/node-do/settings.ts';
+import type { MemberSettings } from '../../src/node-do/settings.ts';
 import { progressAfterMs } from '../../src/node-do/slot/founder.ts';
 import { Slot } from '../../src/node-do/slot/slot.ts';
 import { lastReportMs } from '../../src/node-do/upkeep/meter.ts';
@@ -273,7 +274,7 @@ export class Cluster {
     this.preferredPlaces = options.preferredPlaces ?? [];
     this.tuning = options.tuning ?? {};
     this.tellsClockSet = options.tellsClockSet ?? false;
-    this.settings = { ...defaultSettings, ...options.settings };
+    this.settings = { ...configOf(), ...options.settings };
   }
 
   /** Returns the slot's instance. As on the platform, the first event starts one. */

@@ -63,7 +63,6 @@ export class ClockCheck {
   consult(): Verdict {
     if (!this.platform.hasOwnClock) return 'agreed';
     const isOld = Math.abs(this.platform.wallTime() - this.last.at) > toleranceMs / 2;
-    // A turn that throws has already aborted the object and logged why.
     if (isOld && !this.isChecking) this.check().catch(() => {});
     return this.verdict;
   }

@@ -190,7 +190,6 @@ export class LeaseKeeper implements Component {
       if (this.isPostponed(deadline, now)) continue;
       if (!this.propose(deadline)) return;
     }
-    // A turn that throws has already aborted the object and logged why.
     if ((deadlines.next ?? now + 1) <= now) this.checkClock().catch(() => {});
   }
 

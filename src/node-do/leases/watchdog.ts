@@ -117,7 +117,6 @@ export class LeaseWatchdog {
         this.handleResponse(response, guess);
         this.member.runEmptyTurn();
       })
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 

@@ -48,7 +48,6 @@ export class LogCompactor implements Component {
     this.platform
       .yieldTurn()
       .then(this.runEmptyTurn)
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 }

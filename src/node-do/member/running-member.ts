@@ -313,7 +313,6 @@ export class RunningMember implements LocalMember {
     else
       this.readPoint(this.platform.now() + replyWaitMs)
         .then(verify)
-        // A turn that throws has already aborted the object and logged why.
         .catch(() => {});
   }
 
@@ -364,7 +363,6 @@ export class RunningMember implements LocalMember {
         if (this.batches.isFlushDue) this.runEmptyTurn();
         else this.setTimer();
       })
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 

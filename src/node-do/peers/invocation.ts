@@ -96,7 +96,6 @@ export class Invocation implements Subrequests {
       // The caller may be in the middle of a turn.
       void Promise.resolve()
         .then(() => this.needsAlarm && this.requestAlarm())
-        // A turn that throws has already aborted the object and logged why.
         .catch(() => {});
     });
   }

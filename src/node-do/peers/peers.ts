@@ -356,8 +356,6 @@ export class Peers implements Pick<Links, 'windowBytes' | 'isSending' | 'busyUnt
           this.flushAll();
         },
       )
-      // Nothing awaits this promise. A turn that throws has already aborted the object and logged
-      // why.
       .catch(() => {});
   }
 

@@ -48,7 +48,6 @@ export class LocalReads {
     const { core } = member;
     if (routerTimeMs === 0) return false;
     const { readLeaseMs = 0 } = core.configuration;
-    // A turn that throws has already aborted the object and logged why.
     if (this.platform.settings.readLeaseRenewalMs > 0) this.keepWarm(readLeaseMs).catch(() => {});
     const leftMs = this.leftMs(routerTimeMs, only !== null);
     if (leftMs === 0) return false;

@@ -52,7 +52,6 @@ export class ReplayRules {
       ({ request }) => request.case === 'requestPut' || request.case === 'requestDeleteRange',
     );
     if (writes.length < (increments.length > 0 ? 1 : 2)) return;
-    // A turn that throws has already aborted the object and logged why.
     this.adopt().catch(() => {});
   }
 

@@ -277,7 +277,6 @@ export class ClientService {
   ): void {
     const { rules, machine } = this.member;
     if (rules < auditRulesVersion || machine.permit(credentials, groupAdmin)) return;
-    // A turn that throws has already aborted the object and logged why.
     this.proposeNote(request, credentials, note, deadline).catch(() => {});
   }
 

@@ -135,7 +135,6 @@ export class Founder {
     });
     const member = state.becomeMember(identity, birth);
     await member.findLeader(0, platform.now() + birthTimeoutMs);
-    // A turn that throws has already aborted the object and logged why.
     adoptAtCreation(platform, member).catch(() => {});
     return null;
   }

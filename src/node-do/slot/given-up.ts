@@ -45,7 +45,6 @@ export async function lookForSuccessor(state: SlotState, member: LocalMember): P
     queried.add(slot);
     if (!returnCheck.isSilent(slot)) return inspect(slot);
     isComplete = false;
-    // A turn that throws has already aborted the object and logged why.
     inspect(slot).catch(() => {});
   };
   const inspect = async (slot: number): Promise<void> => {

@@ -336,7 +336,6 @@ export class Slot {
 
   onWatchClosed(socket: WatchSocket): void {
     this.state.member?.watches.closed(socket);
-    // A turn that throws has already aborted the object and logged why.
     removeWaiter(this.platform, socket, (request) => this.serve(request)).catch(() => {});
   }
 
@@ -360,10 +359,7 @@ export class Slot {
   resume(): void {
     this.onAlarm();
     // The others may have elected a leader and written entries meanwhile.
-    this.state.member
-      ?.hasQuorum(this.platform.now() + birthTimeoutMs)
-      // A turn that throws has already aborted the object and logged why.
-      .catch(() => {});
+    this.state.member?.hasQuorum(this.platform.now() + birthTimeoutMs).catch(() => {});
   }
 
   /** Sets the alarm if `Platform.needsAlarm` requires it. */

@@ -50,7 +50,6 @@ export class Compactor implements Component {
         this.running = false;
       })
       .then(() => this.member.runEmptyTurn())
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 

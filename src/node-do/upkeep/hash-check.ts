@@ -127,7 +127,6 @@ export class HashCheck implements Component {
         this.isChecking = false;
       })
       .then(() => this.member.runEmptyTurn())
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 

@@ -92,7 +92,6 @@ export class HistoryHashes {
         this.computing = null;
       })
       .then(() => purpose === 'for others' && member.runEmptyTurn())
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 

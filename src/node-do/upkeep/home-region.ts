@@ -87,7 +87,6 @@ export class HomeRegion implements Component {
     this.pauseMs = isRepeated ? Math.min(pauseMaxMs, 2 * this.pauseMs) : 2 * pauseMinMs;
     this.triedAt = now;
     this.dueAt = null;
-    // A turn that throws has already aborted the object and logged why.
     this.transferTo(successor).catch(() => {});
   }
 

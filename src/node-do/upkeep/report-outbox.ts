@@ -133,7 +133,6 @@ export class ReportOutbox {
         const hasWork = this.sent !== this.saved || this.checkAt !== checkAt || this.areCountersDue;
         if (hasWork && !this.member.isStopped) this.member.runEmptyTurn();
       })
-      // A turn that throws has already aborted the object and logged why.
       .catch(() => {});
   }
 

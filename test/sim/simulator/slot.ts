@@ -8,12 +8,12 @@
  */
 
 import { SteadyClock } from '../../../src/common/runtime/clock.ts';
+import { configOf } from '../../../src/common/settings/config.ts';
 import type { Sql } from '../../../src/kv/common/sql.ts';
 import { defaultPackedLimits, type PackedLimits } from '../../../src/kv/storage/limits.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
 import { Invocation } from '../../../src/node-do/peers/invocation.ts';
 import type { CodeVersion, Platform } from '../../../src/node-do/platform.ts';
-import { defaultSettings } from '../../../src/node-do/settings.ts';
 import { Slot } from '../../../src/node-do/slot/slot.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
 import { Random } from '../../support/random.ts';
@@ -532,7 +532,7 @@ function platformOf(simulation: Simulation, slot: SimSlot, instance: Instance): 
     sql: sqlOf(instance),
     preferredSlots: simulation.plan.shape.preferredPlaces,
     settings: {
-      ...defaultSettings,
+      ...configOf(),
       get readLeaseRenewalMs() {
         // Members must become idle after the fault phase.
         const leftMs = simulation.plan.shape.chaosMs - simulation.nowMs;
