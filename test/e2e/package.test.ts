@@ -294,6 +294,21 @@ it('stores a value', async () => {
 });
 `;
 
+/** The mock has only the names that 0.10.0 reads while it loads. Vitest throws for any other. */
+const mockingTest = `
+import { expect, it, vi } from 'vitest';
+import { openStore } from 'quorate/worker';
+
+vi.mock('cloudflare:workers', () => ({
+  DurableObject: class {},
+  WorkerEntrypoint: class {},
+  tracing: undefined,
+  waitUntil() {},
+}));
+
+it('loads', () => expect(openStore).toBeTypeOf('function'));
+`;
+
 /** Creates a project that uses the installed package, from an example and the named code blocks of a page. */
 function createProject(
   { example, page }: { example?: string; page?: string },
@@ -435,6 +450,14 @@ describe('the package quorate', () => {
     };
     const { stdout } = await run('node', ['check.mjs'], { cwd: project, env });
     expect(stdout).toContain(JSON.stringify(wanted));
+  });
+
+  it('loads in a Node test that mocks cloudflare:workers', async () => {
+    const project = createProject({});
+    const config = 'export default { test: { server: { deps: { inline: [/quorate/] } } } };';
+    writeFileSync(join(project, 'vitest.config.mts'), config);
+    writeFileSync(join(project, 'mock.test.js'), mockingTest);
+    expect(await runVitest(project)).toContain('1 passed');
   });
 
   it('passes the tests of examples/backend', async () => {
