@@ -7,9 +7,9 @@
  */
 
 type Words<List> = List extends `${infer First} ${infer Rest}`
-  ? Name<First> | Words<Rest>
-  : Exclude<Name<List>, ''>;
-type Name<Word> = Word extends `${infer Guard}!` ? Guard : Word;
+  ? Unmarked<First> | Words<Rest>
+  : Exclude<Unmarked<List>, ''>;
+type Unmarked<Word> = Word extends `${infer Guard}!` ? Guard : Word;
 type Keys<Options> = Options extends unknown ? keyof Options & string : never;
 type Mismatch<Options, List> =
   | Exclude<Keys<Options>, Words<List>>
