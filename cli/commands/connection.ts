@@ -2,11 +2,13 @@
  * Resolves a command's connection settings. Flags take precedence over the environment, which takes
  * precedence over the saved login.
  */
+
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { Calls } from '../../client/calls.ts';
+import { invalid } from '../../client/errors.ts';
 import { Client, type ClientEvent } from '../../client/index.ts';
 import { type ConnectOptions, callsTo, urlsIn } from '../../client/options.ts';
 import { type Duration, msOf } from '../../client/time.ts';
@@ -100,6 +102,9 @@ export async function connectionOf(command: Command): Promise<Connection> {
 /** The calls go to the tenant in `options`, or else to the one in the server's URL. */
 export function callsWith(login: Login, options: ConnectOptions = {}): Calls {
   const { settings } = callsTo(login.server, { token: login.token, ...options });
+  // The client accepts a path, which only a page can resolve.
+  if (settings.binding)
+    throw invalid(`${login.server} is not an HTTP URL; use one such as https://kv.example.com`);
   // Commands pass all their flags as options, and commander has already rejected unknown ones.
   const checkOptions = () => {};
   return new Calls({ ...settings, checkOptions, binding: transportTo(login.server, login) });

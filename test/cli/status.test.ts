@@ -2,6 +2,7 @@
 import { createServer, type RequestListener } from 'node:http';
 import { Command } from 'commander';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { callsWith } from '../../cli/commands/connection.ts';
 import { defineStatus } from '../../cli/commands/status.ts';
 import { freePort } from '../support/free-port.ts';
 
@@ -65,4 +66,8 @@ test('status --wait fails immediately if the token is rejected', { tags: 'long' 
 test('--timeout limits the wait', async () => {
   const { code, errors } = await wait([() => {}], '--timeout', '200ms');
   expect([code, errors]).toEqual([4, expect.stringContaining('not ready within --timeout')]);
+});
+
+test('a path in place of the server is refused before any request', () => {
+  expect(() => callsWith({ server: '/kv' })).toThrow('/kv is not an HTTP URL');
 });
