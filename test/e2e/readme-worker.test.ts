@@ -151,9 +151,16 @@ it('a Worker can import all that the source exports', { tags: 'long' }, async ()
     const { metafile } = await build({ ...workerBuild, entryPoints: [path], metafile: true });
     return Object.values(metafile.outputs)[0]?.exports.toSorted();
   };
-  const names = await namesOf(join(directory, 'dist', 'worker', 'index.js'));
+  const names = await namesOf(join(directory, 'dist', 'worker', 'all.js'));
   expect(names).toEqual(await namesOf('src/worker.ts'));
   expect(names).toEqual(expect.arrayContaining(['default', 'serviceAt', 'StoreError']));
+});
+
+it('dist/worker/index.js needs no file outside its directory', { tags: 'long' }, async () => {
+  const absWorkingDir = join(directory, 'dist', 'worker');
+  const options = { absWorkingDir, entryPoints: ['index.js'], metafile: true } as const;
+  const { metafile } = await build({ ...workerBuild, ...options });
+  expect(Object.keys(metafile.inputs).filter((path) => path.includes('/'))).toEqual([]);
 });
 
 describe('concurrent calls of openStore', { tags: 'long' }, () => {
