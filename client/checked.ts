@@ -1,6 +1,6 @@
 /** Every object of options passes through here, whether the client is strict or not. */
 import { type StoreName, withoutConditions } from './conditions.ts';
-import { inheritedNames, isPlain, withInherited } from './inherited.ts';
+import { inheritedNames, withInherited } from './inherited.ts';
 import type { NamesOf } from './option-names.ts';
 import type { Settings } from './request.ts';
 import { refuseMistakes } from './strict.ts';
@@ -17,8 +17,7 @@ export function checked<Options extends object>(
   conditions?: readonly StoreName[],
 ): Options {
   // `Calls.check` has compared the names with the type.
-  const all =
-    conditions && (strict || !isPlain(given)) ? `${known} ${conditions.join('! ')}!` : known;
+  const all = conditions ? `${known} ${conditions.join('! ')}!` : known;
   const options = checkedFields(strict, method, given, all as never);
   if (!strict)
     checkOptions(
@@ -37,7 +36,7 @@ export function checkedFields<Fields, List extends string>(
   known: NamesOf<Fields, List>,
 ): Fields {
   if (!isStrict) return withInherited(given, known);
-  const fields = withInherited(given, `${known} ${inheritedNames(given)}`);
+  const fields = withInherited(given, `${known} ${inheritedNames(given)}`, true);
   refuseMistakes(method, fields, known);
   return fields;
 }

@@ -82,7 +82,7 @@ export function onceOf(options: Conditions, isStrict?: boolean): Conditions['onc
   return once;
 }
 
-function drop(name: StoreName, reason: string, isStrict = false): void {
+function drop(name: StoreName, reason: string, isStrict?: boolean): void {
   if (isStrict) throw invalid(`cannot use the option "${name}"${reason}`);
   warnOnce(`"${name}" is ignored${reason}`);
 }

@@ -1,17 +1,24 @@
 /** Options may be an instance of a class with getters, or inherit defaults. A spread would drop both. */
 import { tagOf } from './item.ts';
+import { isBound } from './query.ts';
 
 /** The options that can be functions. A method with any other name, such as an emitter's `once`, is no option. */
 const callbacks = /token|onEvent|waitUntil|reject|schema|ttl/;
+
+type Selection = { readonly key?: unknown; readonly prefix?: unknown };
 
 /**
  * Returns `given` as a plain object, with those of `names` that it inherits. `names` is a list as in
  * option-names.ts. A plain object is returned unchanged, and so is anything that cannot be options.
  */
-export function withInherited<T>(given: T, names: string): T {
+export function withInherited<T>(given: T, names: string, isStrict?: boolean): T {
   if (isPlain(given) || tagOf(given) !== 'Object') return given;
   const copy = { ...given };
+  // A getter may describe the same keys in another way, such as by their `start`.
+  const hasRange =
+    !isStrict && ((copy as Selection).key ?? (copy as Selection).prefix) !== undefined;
   for (const name of names.split(/[! ]/) as (keyof T & string)[]) {
+    if (hasRange && isBound(name)) continue;
     const value = given[name];
     if (typeof value === 'function' ? callbacks.test(name) : value || name in (given as object))
       copy[name] = value;
@@ -19,7 +26,7 @@ export function withInherited<T>(given: T, names: string): T {
   return copy;
 }
 
-export const isPlain = (given: unknown): boolean =>
+const isPlain = (given: unknown): boolean =>
   !given || Object.getPrototypeOf(given) === Object.prototype;
 
 /** Returns the names of the fields and getters that an object inherits, as a list for `withInherited`. */

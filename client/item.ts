@@ -268,7 +268,7 @@ export function inQuery(key: Key): string {
 }
 
 /** Percent-encodes a name as one segment of a path. `description` describes the name in an error. */
-export function inPath(name: string, description: string, isStrict = false): string {
+export function inPath(name: string, description: string, isStrict?: boolean): string {
   if (!/^(string|number)$/.test(typeof name)) {
     if (isStrict) throw invalid(`${description} must be a string`);
     warnOnce(`${description} must be a string; this one becomes "${name}"`);

@@ -75,10 +75,11 @@ export function startList(calls: Calls, range: Range, options: ListOptions & May
 /** A list that throws, whether the caller awaits it or iterates over it. */
 export function failedList(error: unknown): ReturnType<typeof startList> {
   const failure = Promise.reject<never>(error);
-  async function* stream() {
-    yield await failure;
-  }
-  return Object.assign(failure, { [Symbol.asyncIterator]: stream });
+  return Object.assign(failure, {
+    async *[Symbol.asyncIterator]() {
+      yield await failure;
+    },
+  });
 }
 
 /** Yields at least one page. The cursor keeps all pages at the revision of the first. */

@@ -74,17 +74,12 @@ const ownPath = /^\/(?![/\\])/;
 const names =
   'token tenant! strict timeout attemptTimeout once! concurrency queue breaker consistency after cf waitUntil onEvent';
 
-/** `defaults` replaces the time limits that a client has unless `given` sets them. */
-export function callsTo(
-  service: Service,
-  given: ConnectOptions,
-  defaults: readonly [timeout: Duration, attemptTimeout: Duration] = ['30s', '5s'],
-): Calls {
+export function callsTo(service: Service, given: ConnectOptions): Calls {
   // Version 0.10.0 ignores `strict` and `once`, so a program may pass other values.
   const strict = given.strict === true;
   const known: NamesOf<ConnectOptions, typeof names> = names;
   const options = checked({ strict, checkOptions }, 'connect', given, known);
-  const { token, tenant, timeout = defaults[0], attemptTimeout = defaults[1] } = options;
+  const { token, tenant, timeout = '30s', attemptTimeout = '5s' } = options;
   // A binding is a Proxy, so checking it for a `fetch` property does not work.
   const isUrls = typeof service === 'string' || service instanceof URL || Array.isArray(service);
   const onServer = pathOnServer(service);

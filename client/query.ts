@@ -74,11 +74,14 @@ export function refuseLostBound(range: object): void {
     throw invalid('`start` or `end` is undefined; omit it to change all keys on that side');
 }
 
+/** Whether the field selects keys. */
+export const isBound = (name: string) => /^(key|prefix|start|end)$/.test(name);
+
 export function rangeQuery(range: Range): string {
   if (Object(range) !== range)
     throw invalid("a range must be an object, such as { prefix: 'users/' }");
   return Object.entries(defined(range))
-    .filter(([name]) => /^(key|prefix|start|end)$/.test(name))
+    .filter(([name]) => isBound(name))
     .map(([name, key]) => `${name}=${inQuery(key as Key)}`)
     .join('&');
 }

@@ -115,7 +115,7 @@ function limitOf(
   name: string,
   limit: Duration | undefined,
   check: (limit: Duration) => unknown,
-  isStrict = false,
+  isStrict?: boolean,
 ) {
   try {
     if (limit !== undefined) check(limit);
@@ -179,7 +179,13 @@ async function nextResult(
   return null;
 }
 
-function run(claim: Claim, claimed: Item, work: Work<unknown>, options: Options, isStrict = false) {
+function run(
+  claim: Claim,
+  claimed: Item,
+  work: Work<unknown>,
+  options: Options,
+  isStrict?: boolean,
+) {
   const { schema, timeout } = options;
   return claim.hold(claimed, async (signal) => {
     const result = await (timeout ? limited(claimed, work, signal, timeout) : work({ signal }));

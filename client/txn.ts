@@ -17,10 +17,10 @@ import {
   type Value,
   type WireItem,
 } from './item.ts';
-import { defined, type Range, refuseLostBound } from './query.ts';
+import { defined, isBound, type Range, refuseLostBound } from './query.ts';
 import { refuseEmptyBounds } from './strict.ts';
 import type { Duration } from './time.ts';
-import { mapParts, partNames, txnNames } from './txn-parts.ts';
+import { mapParts, partLimits, partNames, txnNames } from './txn-parts.ts';
 import { warnOnce } from './warn.ts';
 
 /** The most comparisons, and the most operations in a branch. */
@@ -169,7 +169,12 @@ type Part = (Operation | IncrementOperation | TouchOperation | Compare | RangeCo
 export function checkedTxn(given: AnyTxn, isStrict: boolean | undefined): AnyTxn {
   const whole: AnyTxn & { readonly tenant_id?: string } = given;
   return mapParts(checkedFields(isStrict, 'txn', whole, txnNames), (part: Part) => {
-    const fields = checkedFields(isStrict, 'txn', part, partNames);
+    const fields = checkedFields(
+      isStrict,
+      'txn',
+      part,
+      isStrict ? partNames : (partLimits as never),
+    );
     if (isStrict && Object(fields).type === 'delete') refuseEmptyBounds(fields);
     return fields;
   });
@@ -196,7 +201,7 @@ export function wireOf(txn: AnyTxn): object {
 export function wirePart(part: object): object {
   const fields = defined(part) as Record<string, Value>;
   if (fields.type === 'delete') refuseLostBound(part);
-  const names = Object.keys(fields).filter((name) => /^(key|prefix|start|end)$/.test(name));
+  const names = Object.keys(fields).filter(isBound);
   // An undefined value is rejected here.
   if ('value' in part && (fields.target ?? 'value') === 'value') {
     fields.value = encodeValue(part.value as Value, 'a value of the transaction');

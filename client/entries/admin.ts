@@ -17,6 +17,7 @@ import {
   queryOf,
   revisionHeaders,
   warnOnce,
+  withInherited,
 } from '../internal.ts';
 
 /** One of Cloudflare's location hints. */
@@ -208,10 +209,13 @@ export function connectAdmin(service: Service, options?: AdminOptions): Admin<Er
 /** `ReturnType` uses this signature, so a program's own implementation needs no `erase`. */
 export function connectAdmin(service: Service, options?: AdminOptions): Admin;
 export function connectAdmin(service: Service, options: AdminOptions = {}): Admin<ErasableTenants> {
+  // A program may pass the same object to `connect`, with a getter for the tenant.
+  const given = withInherited(options, connectNames);
+  const { timeout = '60s', attemptTimeout = '30s' } = given;
   // A service binding appears to have every property, but none of them is its own.
   const isStore = Object.hasOwn(Object(service), 'deployment');
   const target = isStore ? (service as Binding & { deployment: Binding }).deployment : service;
-  const calls = callsTo(target, options, ['60s', '30s']);
+  const calls = callsTo(target, { ...given, timeout, attemptTimeout });
   if (calls.settings.once) {
     const message = 'connectAdmin() has no option "once"; remove it';
     if (calls.settings.strict) throw invalid(message);
@@ -222,6 +226,8 @@ export function connectAdmin(service: Service, options: AdminOptions = {}): Admi
   return { tenants: tenantsOf(calls), tokens: tokensOf(calls) };
 }
 
+const connectNames =
+  'token strict timeout attemptTimeout concurrency queue breaker cf waitUntil onEvent';
 const callNames = 'timeout signal';
 const settingNames =
   'size regions replicas local_reads quota_bytes requests_per_second history labels';
@@ -258,7 +264,13 @@ function tenantsOf(calls: Calls): ErasableTenants {
     async create(name, settings = {}, options = {}) {
       options = calls.check('tenants.create', options, callNames, repeatable);
       const names = `${settingNames} jurisdiction! adopt`;
-      const body = jsonOf(checkedFields(strict, 'tenants.create', asJson(settings), names));
+      const fields = asJson(settings);
+      // Any other getter may be the program's own.
+      const body = jsonOf(
+        strict
+          ? checkedFields(true, 'tenants.create', fields, names)
+          : withInherited(fields, 'jurisdiction'),
+      );
       // The name works as an idempotency key.
       return change({ method: 'PUT', path: pathOf(name), kind: 'once', body, options });
     },
@@ -273,8 +285,9 @@ function tenantsOf(calls: Calls): ErasableTenants {
     async update(name, settings, options = {}) {
       options = calls.check('tenants.update', options, `ifRevision! ${callNames}`, ['if_match']);
       const path = pathOf(name);
+      const fields = asJson(settings);
       const body = jsonOf(
-        checkedFields(strict, 'tenants.update', asJson(settings), `${settingNames} state`),
+        strict ? checkedFields(true, 'tenants.update', fields, `${settingNames} state`) : fields,
       );
       return change({ method: 'PATCH', path, kind: 'write', body, options }, options);
     },

@@ -41,9 +41,9 @@ export class TransactionAttempt {
   private readonly cache = new Map<KeyId, Promise<Page>>();
   private readonly snapshot: Snapshot;
   private readonly mayWrite: (key: Key) => void;
-  private readonly isStrict: boolean;
+  private readonly isStrict: boolean | undefined;
 
-  constructor(snapshot: Snapshot, mayWrite: (key: Key) => void, isStrict = false) {
+  constructor(snapshot: Snapshot, mayWrite: (key: Key) => void, isStrict?: boolean) {
     this.snapshot = snapshot;
     this.mayWrite = mayWrite;
     this.isStrict = isStrict;

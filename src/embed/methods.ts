@@ -3,7 +3,7 @@
 import { withInherited } from '../../client/inherited.ts';
 import type { NamesOf } from '../../client/option-names.ts';
 import { requestJson } from '../../client/request-json.ts';
-import { mapParts, partNames, txnNames } from '../../client/txn-parts.ts';
+import { mapParts, partLimits, txnNames } from '../../client/txn-parts.ts';
 import { encodeOptions, optionsOf, toKey64, valueBody } from './arguments.ts';
 import {
   type Counter,
@@ -37,7 +37,7 @@ const fieldsOf = <T>(given: T, names: string): T =>
   withInherited(Object(given).toJSON?.('') ?? given, names);
 
 const txnJson = (txn: Txn<Operation | IncrementOperation>): string =>
-  requestJson(mapParts(fieldsOf(txn, txnNames), (part) => fieldsOf(part, partNames)));
+  requestJson(mapParts(fieldsOf(txn, txnNames), (part) => fieldsOf(part, partLimits)));
 
 export function storeMethods(send: OwnStore['fetch']): Store {
   async function callJson(

@@ -30,7 +30,7 @@ const asInstance: Form = (fields) => {
 const asDefaults: Form = (fields) => Object.create(Object.create(fields));
 
 const signal = AbortSignal.abort();
-const increment = { type: 'increment', key: 'k', by: 2, max: 3 };
+const increment = { type: 'increment', key: 'k', by: 2 };
 const compare = { key: 'k', target: 'version', op: '>', value: 1 };
 const limits = { a: fixedWindow({ limit: 5, per: '1m' }) };
 
@@ -46,7 +46,10 @@ const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
   (db, form) => db.delete(form({ start: 'a', end: 'b' }), form({ once: 'a' })),
   (db, form) => db.delete({ prefix: 'k' }, form({ signal })),
   (db, form) => db.list(form({ prefix: 'k' }), form({ limit: 2, order: 'desc' })),
-  (db, form) => db.txn(form({ compare: [form(compare)], then: [form(increment)] }), { once: 'a' }),
+  (db, form) => {
+    const then = [Object.assign(form({ max: 3 }), increment)];
+    return db.txn(form({ compare: [compare], then }), { once: 'a' });
+  },
   (db, form) => db.watch(form({ prefix: 'k' }), form({ from: 3, only: 'put' })).next(),
   (db, form) => db.changes(form({ prefix: 'k', from: 2 }), form({ to: 3 })).next(),
   (db, form) => db.revert(form({ prefix: 'k', at: 1 }), form({ dryRun: true })),
@@ -65,7 +68,6 @@ const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
   (_, form, service) => connect(service, form({ once: true, token: 'a', cf: 'here' })).get('k'),
   (_, form, service) => connectAdmin(service, form({ token: 'a' })).tenants.get('a'),
   (_, form, service) => connectAdmin(service).tenants.create('a', form({ jurisdiction: 'eu' })),
-  (_, form, service) => connectAdmin(service).tenants.update('a', form({ size: 3 })),
   (_, form, service) =>
     connectAdmin(service).tokens.create('a', form({ scope: 'read', prefixes: ['a/'] })),
 ];
@@ -103,10 +105,12 @@ test('inherited options apply to the later steps of a call', async () => {
   }
 });
 
-test("a released client does not send an object's other getters to the service", async () => {
-  const { db } = inProcess();
-  const step = asInstance({ type: 'put', key: 'k', value: 1, description: 'mine' });
-  expect(await db.txn({ then: [step] })).toMatchObject({ succeeded: true });
+test("a strict client applies all that a transaction's parts inherit", async () => {
+  const { db } = inProcess({ strict: true });
+  const then = [asInstance({ ...increment, max: 3 })];
+  const txn = { compare: [asInstance({ ...compare, op: '<' })], then };
+  expect(await db.txn(txn)).toMatchObject({ succeeded: true, results: [{ value: 2 }] });
+  expect(await db.txn({ then })).toMatchObject({ results: [{ exceeded: true }] });
 });
 
 describe('programs that passed their own objects to 0.10.0', () => {
@@ -146,6 +150,31 @@ describe('programs that passed their own objects to 0.10.0', () => {
       expect(service.sent.map(({ init }) => init.headers['idempotency-key'])).toEqual([undefined]);
     },
   );
+
+  test.each<[object, object, (db: any, given: any, service: any) => Promise<unknown>]>([
+    [{ prefix: 'a/' }, { start: 'a/', end: 'a0' }, (db, range) => db.list(range)],
+    [{ prefix: '' }, { key: 'a' }, (db, range) => db.delete(range, { once: 'a' })],
+    [{ prefix: 'a/' }, { start: 'a/' }, (db, range) => db.transaction((tx: any) => tx.list(range))],
+    [{ key: 'a' }, { prefix: 'a/' }, (db, range) => db.changes(range, { from: 1 }).next()],
+    [
+      { type: 'put', key: 'a', value: 1 },
+      { prefix: 'a/', op: 'PUT', target: 'a', revision: 3, description: 'mine' },
+      (db, step) => db.txn({ then: [step] }),
+    ],
+    [{ token: 'a' }, { tenant: 'a' }, (_, given, to) => connectAdmin(to, given).tenants.get('a')],
+    [{}, { size: 'large' }, (_, given, to) => connectAdmin(to).tenants.create('a', given)],
+    [{}, { size: 'large' }, (_, given, to) => connectAdmin(to).tenants.update('a', given)],
+  ])('%o is unaffected by the getters %o', async (own, getters, call) => {
+    const requests = [];
+    for (const given of [own, Object.assign(asInstance(getters), own)]) {
+      const service = recorder();
+      await call(connect(service), given, service).catch(() => {});
+      const withoutTimeout = (url: string) => url.replace(/timeout=\d+ms/, '');
+      requests.push(service.sent.map(({ url, init }) => [withoutTimeout(url), init.body]));
+    }
+    expect(requests[0]).toHaveLength(1);
+    expect(requests[1]).toEqual(requests[0]);
+  });
 
   test('a method is not an option', async () => {
     class Query {
