@@ -158,8 +158,8 @@ it('a Worker can import all that the source exports', { tags: 'long' }, async ()
 
 it('dist/worker/index.js needs no file outside its directory', { tags: 'long' }, async () => {
   const absWorkingDir = join(directory, 'dist', 'worker');
-  const options = { absWorkingDir, entryPoints: ['index.js'], metafile: true } as const;
-  const { metafile } = await build({ ...workerBuild, ...options });
+  const entryPoints = ['index.js'];
+  const { metafile } = await build({ ...workerBuild, absWorkingDir, entryPoints, metafile: true });
   expect(Object.keys(metafile.inputs).filter((path) => path.includes('/'))).toEqual([]);
 });
 
