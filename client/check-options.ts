@@ -26,8 +26,7 @@ export const accepted = (known: string) =>
   `it accepts ${known.replaceAll('!', '').replaceAll(' ', ', ') || 'no options'}`;
 
 export function isListed(name: string, known: string): boolean {
-  const list = ` ${known} `;
-  return list.includes(` ${name} `) || list.includes(` ${name}! `);
+  return ` ${known} `.includes(` ${name} `) || ` ${known} `.includes(` ${name}! `);
 }
 
 /** Finds the mistakes that cause no error, or none until much later. */

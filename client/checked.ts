@@ -19,12 +19,7 @@ export function checked<Options extends object>(
   // `Calls.check` has compared the names with the type.
   const all = conditions ? `${known} ${conditions.join('! ')}!` : known;
   const options = checkedFields(strict, method, given, all as never);
-  if (!strict)
-    checkOptions(
-      method,
-      conditions ? withoutConditions(options, conditions) : options,
-      known as never,
-    );
+  if (!strict) checkOptions(method, withoutConditions(options, conditions), known as never);
   return options;
 }
 

@@ -20,13 +20,11 @@ export const keyless = ['kv_fence', 'idempotency_key'] as const;
 /** Returns the options without the conditions that the call applies, to be checked as usual. */
 export function withoutConditions<Options extends object>(
   options: Options,
-  applicable: readonly StoreName[],
+  applicable: readonly StoreName[] = [],
 ): Options {
-  const given = applicable.filter((name) => isSet(name, options));
-  if (given.length === 0) return options;
-  const rest: Partial<Record<StoreName, unknown>> = { ...options };
-  for (const name of given) delete rest[name];
-  return rest as Options;
+  let rest = options;
+  for (const name of applicable) if (isSet(name, options)) rest = { ...rest, [name]: undefined };
+  return rest;
 }
 
 /** Returns `If-Match` and `If-None-Match`, as far as they are needed. */

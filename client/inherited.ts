@@ -1,11 +1,9 @@
 /** Options may be an instance of a class with getters, or inherit defaults. A spread would drop both. */
 import { tagOf } from './item.ts';
-import { isBound } from './query.ts';
+import { defined, isBound } from './query.ts';
 
 /** The options that can be functions. A method with any other name, such as an emitter's `once`, is no option. */
 const callbacks = /token|onEvent|waitUntil|reject|schema|ttl/;
-
-type Selection = { readonly key?: unknown; readonly prefix?: unknown };
 
 /**
  * Returns `given` as a plain object, with those of `names` that it inherits. `names` is a list as in
@@ -14,11 +12,11 @@ type Selection = { readonly key?: unknown; readonly prefix?: unknown };
 export function withInherited<T>(given: T, names: string, isStrict?: boolean): T {
   if (isPlain(given) || tagOf(given) !== 'Object') return given;
   const copy = { ...given };
-  // A getter may describe the same keys in another way, such as by their `start`.
-  const hasRange =
-    !isStrict && ((copy as Selection).key ?? (copy as Selection).prefix) !== undefined;
+  const fields = defined(copy as object);
+  const bounds = !isStrict && /end/.test(names) && Object.keys(fields).filter(isBound).join();
   for (const name of names.split(/[! ]/) as (keyof T & string)[]) {
-    if (hasRange && isBound(name)) continue;
+    // A getter may describe the same keys in another way. Only `start` and `end` complete each other.
+    if (bounds && isBound(name) && /key|prefix/.test(bounds + name)) continue;
     const value = given[name];
     if (typeof value === 'function' ? callbacks.test(name) : value || name in (given as object))
       copy[name] = value;

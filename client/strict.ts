@@ -14,12 +14,11 @@ const booleans = /^(all_or_nothing|breaker|dryRun|force|keys|keysOnly|previous|p
 
 /** `known` lists the options' names, with `!` after each guard (option-names.ts). */
 export function refuseMistakes(method: string, options: unknown, known: string): void {
-  if (options === undefined) return;
-  if (tagOf(options) !== 'Object')
+  if (options !== undefined && tagOf(options) !== 'Object')
     throw invalid(
       `${method}() cannot use the ${tagOf(options)} in place of an object; ${accepted(known)}`,
     );
-  for (const [name, value] of Object.entries(options as object)) {
+  for (const [name, value] of Object.entries(options ?? {})) {
     if (!isListed(name, known))
       throw invalid(`${method}() has no option "${name}"; ${accepted(known)}`);
     if (isListed(`${name}!`, known) && isEmpty(name, value)) {

@@ -205,7 +205,7 @@ export class TransactionAttempt {
 export function onlyKnown<T extends object, List extends string>(
   options: T | undefined,
   known: NamesOf<T, List>,
-  isStrict: boolean | undefined,
+  isStrict?: boolean,
 ): Partial<T> {
   if (options !== undefined && Object(options) !== options)
     throw invalid(`the options must be an object, not ${options}; ${accepted(known)}`);

@@ -40,10 +40,10 @@ export async function transact<T>(target: Target, work: Work<T>, options: CallOp
     calls.settings.strict,
     'transaction',
     given,
-    'timeout signal kv_fence!',
+    'kv_fence! timeout signal',
   );
   const rest: CallOptions = withoutConditions(fields, ['kv_fence']);
-  const limits = calls.begin(onlyKnown(rest, 'timeout signal', false));
+  const limits = calls.begin(onlyKnown(rest, 'timeout signal'));
   for (let failures = 1; ; failures++) {
     if (limits.signal?.aborted) throw abortedBy(limits.signal, false);
     const startedMs = nowMs();

@@ -44,10 +44,16 @@ const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
   (db, form) => db.increment('k', form({ signal })),
   (db, form) => db.delete('k', form({ ifRevision: 3, once: 'a' })),
   (db, form) => db.delete(form({ start: 'a', end: 'b' }), form({ once: 'a' })),
+  (db, form) => db.delete(Object.assign(form({ end: 'b' }), { start: 'a' }), { once: 'a' }),
   (db, form) => db.delete({ prefix: 'k' }, form({ signal })),
   (db, form) => db.list(form({ prefix: 'k' }), form({ limit: 2, order: 'desc' })),
   (db, form) => {
-    const then = [Object.assign(form({ max: 3 }), increment)];
+    const then = [
+      Object.assign(form({ by: 5, min: 0, max: 9, ttl: '1h' }), { type: 'increment', key: 'k' }),
+      Object.assign(form({ ttl: '1h' }), { type: 'put', key: 'a', value: 1 }),
+      Object.assign(form({ ttl: '1h' }), { type: 'touch', key: 'b' }),
+      Object.assign(form({ end: 'd' }), { type: 'delete', start: 'c' }),
+    ];
     return db.txn(form({ compare: [compare], then }), { once: 'a' });
   },
   (db, form) => db.watch(form({ prefix: 'k' }), form({ from: 3, only: 'put' })).next(),
@@ -153,6 +159,9 @@ describe('programs that passed their own objects to 0.10.0', () => {
 
   test.each<[object, object, (db: any, given: any, service: any) => Promise<unknown>]>([
     [{ prefix: 'a/' }, { start: 'a/', end: 'a0' }, (db, range) => db.list(range)],
+    [{ start: 'a/', end: 'a0' }, { prefix: 'a/' }, (db, range) => db.list(range)],
+    [{ start: 'a' }, { prefix: 'a', key: 'a' }, (db, range) => db.delete(range, { once: 'a' })],
+    [{ end: 'a' }, { prefix: 'a' }, (db, range) => db.transaction((tx: any) => tx.list(range))],
     [{ prefix: '' }, { key: 'a' }, (db, range) => db.delete(range, { once: 'a' })],
     [{ prefix: 'a/' }, { start: 'a/' }, (db, range) => db.transaction((tx: any) => tx.list(range))],
     [{ key: 'a' }, { prefix: 'a/' }, (db, range) => db.changes(range, { from: 1 }).next()],
@@ -174,6 +183,15 @@ describe('programs that passed their own objects to 0.10.0', () => {
     }
     expect(requests[0]).toHaveLength(1);
     expect(requests[1]).toEqual(requests[0]);
+  });
+
+  test('a key hides an inherited prefix only in a range', async () => {
+    const service = recorder();
+    const options = Object.assign(asInstance({ prefix: 'mine/' }), { key: 'a' });
+    await connect(service)
+      .locks(options)
+      .catch(() => {});
+    expect(service.sent.map(({ url }) => url)).toEqual([expect.stringContaining('prefix=mine')]);
   });
 
   test('a method is not an option', async () => {
