@@ -460,6 +460,12 @@ describe('the package quorate', () => {
     expect(await runVitest(project)).toContain('1 passed');
   });
 
+  it('resolves quorate/worker in Node to the file that runs without a bundler', async () => {
+    const program = "require.resolve('quorate/worker')";
+    const { stdout } = await run('node', ['-p', program], { cwd: createProject({}) });
+    expect(stdout.trim()).toMatch(/dist.worker.index\.js$/);
+  });
+
   it('passes the tests of examples/backend', async () => {
     expect(await runVitest(createProject({ example: 'backend' }))).toContain('7 passed');
   });
