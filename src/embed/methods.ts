@@ -3,7 +3,7 @@
 import { withInherited } from '../../client/inherited.ts';
 import type { NamesOf } from '../../client/option-names.ts';
 import { requestJson } from '../../client/request-json.ts';
-import { mapParts, partLimits, txnNames } from '../../client/txn-parts.ts';
+import { mapParts, txnNames } from '../../client/txn-parts.ts';
 import { encodeOptions, optionsOf, toKey64, valueBody } from './arguments.ts';
 import {
   type Counter,
@@ -36,8 +36,9 @@ const allOf = <Options extends object, List extends string>(
 const fieldsOf = <T>(given: T, names: string): T =>
   withInherited(Object(given).toJSON?.('') ?? given, names);
 
+/** A part inherits only its limits. Its other getters may be the program's own. */
 const txnJson = (txn: Txn<Operation | IncrementOperation>): string =>
-  requestJson(mapParts(fieldsOf(txn, txnNames), (part) => fieldsOf(part, partLimits)));
+  requestJson(mapParts(fieldsOf(txn, txnNames), (part) => fieldsOf(part, 'end min max')));
 
 export function storeMethods(send: OwnStore['fetch']): Store {
   async function callJson(

@@ -77,7 +77,8 @@ it("the store's methods apply inherited options", async () => {
   for (let sent = 0; sent < 2; sent++)
     await store.increment('inherited', inherited({ idempotency_key: 'a', by: 2 }));
   const compare = [{ key: 'inherited', target: 'version', value: 0 }];
-  const then = [Object.assign(inherited({ op: 'mine' }), { type: 'delete', key: 'inherited' })];
+  const unrelated = inherited({ op: 'mine', by: 'ann', ttl: 60 });
+  const then = [Object.assign(unrelated, { type: 'delete', key: 'inherited' })];
   expect(await store.txn(inherited({ compare, then }))).toMatchObject({ succeeded: false });
   expect(await store.get('inherited', inherited({ revision }))).toMatchObject({ value: '1' });
   expect(await store.list(inherited({ prefix: 'inherited' }))).toMatchObject({
