@@ -1,7 +1,7 @@
 /** Turns keys, ranges and read options into the paths and queries of requests. */
-import type { CallOptions } from './calls.ts';
 import { invalid } from './errors.ts';
 import { base64, encodeKey, inQuery, type Key } from './item.ts';
+import type { CallOptions } from './request.ts';
 import type { Duration } from './time.ts';
 
 /**
