@@ -3,7 +3,7 @@
  * separate preferences with a semicolon or a space, so a parameter counts as a preference.
  */
 
-const pair = /([^\s,;="]+)(?:\s*=\s*(?:"((?:[^"\\]|\\.)*)"?|([^\s,;"]*)))?/g;
+const pair = /([^\s,;="]+)(?:\s*=\s*(?:"((?:[^"\\]|\\.)*)"|"?([^\s,;"]*)))?/g;
 
 /**
  * Returns the match of `valid` in the first value of `name` that has one, because a malformed preference is ignored.

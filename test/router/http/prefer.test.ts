@@ -13,6 +13,8 @@ test.each([
   ['wait=soon, wait=5', '5'],
   ['note="a \\", wait=6", wait=5', '5'],
   ['note=", wait=6"', undefined],
+  ['note="unclosed, wait=5', '5'],
+  ['wait="5', '5'],
   ['lock-wait=5', undefined],
   ['wait', undefined],
   [null, undefined],
