@@ -37,8 +37,11 @@ const fieldsOf = <T>(given: T, names: string): T =>
   withInherited(Object(given).toJSON?.('') ?? given, names);
 
 /** A part inherits only its limits. Its other getters may be the program's own. */
+const partOf = (part: unknown) =>
+  fieldsOf(part, Object(part).type === 'increment' ? 'min max' : 'end');
+
 const txnJson = (txn: Txn<Operation | IncrementOperation>): string =>
-  requestJson(mapParts(fieldsOf(txn, txnNames), (part) => fieldsOf(part, 'end min max')));
+  requestJson(mapParts(fieldsOf(txn, txnNames), partOf));
 
 export function storeMethods(send: OwnStore['fetch']): Store {
   async function callJson(

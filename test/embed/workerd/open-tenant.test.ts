@@ -77,11 +77,13 @@ it("the store's methods apply inherited options", async () => {
   for (let sent = 0; sent < 2; sent++)
     await store.increment('inherited', inherited({ idempotency_key: 'a', by: 2 }));
   const compare = [{ key: 'inherited', target: 'version', value: 0 }];
-  const unrelated = inherited({ op: 'mine', by: 'ann', ttl: 60 });
+  const unrelated = inherited({ op: 'mine', by: 'ann', ttl: 60, max: 3 });
   const then = [Object.assign(unrelated, { type: 'delete', key: 'inherited' })];
   expect(await store.txn(inherited({ compare, then }))).toMatchObject({ succeeded: false });
   expect(await store.get('inherited', inherited({ revision }))).toMatchObject({ value: '1' });
   expect(await store.list(inherited({ prefix: 'inherited' }))).toMatchObject({
     items: [{ value: '3' }],
   });
+  then[0] = Object.assign(inherited({ max: 3 }), { type: 'increment', key: 'inherited' });
+  expect(await store.txn({ then })).toMatchObject({ results: [{ exceeded: true }] });
 });
