@@ -111,6 +111,16 @@ test('inherited options apply to the later steps of a call', async () => {
   }
 });
 
+test("a released client does not send an object's other getters to the service", async () => {
+  const { db } = inProcess();
+  const step = Object.assign(asInstance({ description: 'mine' }), {
+    type: 'put',
+    key: 'k',
+    value: 1,
+  });
+  expect(await db.txn({ then: [step] })).toMatchObject({ succeeded: true });
+});
+
 test("a strict client applies all that a transaction's parts inherit", async () => {
   const { db } = inProcess({ strict: true });
   const then = [asInstance({ ...increment, max: 3 })];
