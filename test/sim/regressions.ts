@@ -396,4 +396,12 @@ export const regressions: readonly {
     hasSlowdowns: true,
     hasSlowLinks: true,
   },
+  {
+    seed: 1000070104405,
+    found: "a distant member's last search for a leader came after the wait for idleness (oracle)",
+    hasReadLeases: true,
+    hasSlowdowns: true,
+    hasSlowLinks: true,
+    hasMarkedReads: true,
+  },
 ];

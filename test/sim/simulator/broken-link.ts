@@ -7,8 +7,10 @@
 import { get } from '../../../cli/linearizability/history.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { isMember } from '../../../src/raft/configuration.ts';
+import { defaultSettings } from '../../../src/raft/settings.ts';
 import { Random } from '../../support/random.ts';
 import type { Client } from './clients.ts';
+import { latencyFactorMax } from './network.ts';
 import { oddsOf } from './odds.ts';
 import { becomesIdle, writeSomething, writeWithinMs } from './requirements.ts';
 import type { Simulation } from './simulation.ts';
@@ -46,8 +48,19 @@ export function idlesWithBrokenLink(simulation: Simulation, client: Client): boo
     isOver = true;
   });
   simulation.pass(2 * writeWithinMs, () => isOver);
-  const isDone = becomesIdle(simulation, 'a group with one broken link');
+  const isDone = becomesIdle(simulation, 'a group with one broken link', searchSlackMs(simulation));
   for (const [from, to] of links) network.heal(from, to);
   simulation.count('rest with a broken link');
   return isDone;
+}
+
+/**
+ * How much longer distant members may search for a leader that cannot reach them. The first search waits up to two
+ * election timeouts, and each later one twice as long. Every election timeout includes the slack, which is two round
+ * trips (consensus-rules.md 25).
+ */
+function searchSlackMs({ plan }: Simulation): number {
+  const timeouts = 2 * (2 ** defaultSettings.searchAttemptsMax - 1);
+  const roundTripMs = 2 * latencyFactorMax * plan.shape.latencyMs;
+  return timeouts * 2 * roundTripMs;
 }

@@ -12,6 +12,9 @@ import type { Shape } from './plan.ts';
 /** Clients are numbered from here. */
 export const firstClient = 100;
 
+/** Without a fault, no message takes more than this multiple of the plan's latency: 2 for its link, and 1.2 for jitter. */
+export const latencyFactorMax = 2.4;
+
 /** A slow link buffers what it carries in this time. */
 const bufferMs = 2_000;
 

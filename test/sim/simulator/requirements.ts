@@ -49,8 +49,8 @@ export function passCatchingUp(simulation: Simulation, ms: number, isDone: () =>
   }
 }
 
-export function becomesIdle(simulation: Simulation, who: string): boolean {
-  simulation.pass(idleWithinMs, () => simulation.isIdle);
-  if (!simulation.isIdle) simulation.fail(`liveness: ${who} came not to rest`);
+export function becomesIdle(simulation: Simulation, who: string, extraMs = 0): boolean {
+  simulation.pass(idleWithinMs + extraMs, () => simulation.isIdle);
+  if (!simulation.isIdle) simulation.fail(`liveness: ${who} did not become idle`);
   return simulation.violation === null;
 }
