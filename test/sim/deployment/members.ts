@@ -68,7 +68,9 @@ export function hasSoundMajority(
 ): boolean {
   const harmed = run.harmed.get(group.tenant);
   const newest = newestViewOf(group);
-  if (!newest) return harmed === undefined;
+  // A purged group has no member to harm, but it can refuse requests only while its tombstones are readable.
+  if (!newest)
+    return harmed === undefined && !group.slots.some((slot) => group.sql(slot).unreadable);
   return hasQuorum(newest.configuration, (id) => !harmed?.has(id) && !isExcluded(slotOf(id)));
 }
 

@@ -51,4 +51,10 @@ export const regressions: readonly Regression[] = [
   { seed: 1270137, focus: 'alerts', bug: "a follower's slow disk made an alert come and go" },
   { seed: 1270105, bug: 'a follower behind a slow link deposed a working leader' },
   { seed: 1791014, bug: 'the checker took an unreadable table of a purged slot for data' },
+  {
+    seed: 71104509,
+    focus: 'names',
+    bug: 'the checker left a name free while an undeletion resumed an adoption',
+  },
+  { seed: 70104498, focus: 'names', bug: 'the checker took an unreadable purged group for sound' },
 ];
