@@ -404,4 +404,10 @@ export const regressions: readonly {
     hasSlowLinks: true,
     hasMarkedReads: true,
   },
+  {
+    seed: 1000070104679,
+    found: 'the same handover as in 1000000000446 followed a burst of slow commits (oracle)',
+    hasSlowdowns: true,
+    hasSlowLinks: true,
+  },
 ];

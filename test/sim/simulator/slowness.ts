@@ -97,10 +97,12 @@ export function progressesWhileSlow(
   if (!simulation.pass(checkedMs)) return false;
   const terms = highestTerm(simulation) - termBefore;
   const leaders = simulation.oracle.leadersAfter(termBefore);
-  // A leader behind a slow link does not choose its successor, which may have to hand over to a better-ranked voter.
-  const hadSlowLink =
-    slowdown.kind === 'roundTrip' && leaderBefore !== null && isSlow(leaderBefore);
-  const handOvers = leaders === 2 && hadSlowLink && bestFastVoterLeads(simulation, isSlow) ? 1 : 0;
+  // A leader behind a slow link, or whose commits are slow in bursts, is deposed instead of choosing its successor. The
+  // winner may then have to hand over to a better-ranked voter.
+  const { kind, burstMs } = slowdown;
+  const deposesLeader = kind === 'roundTrip' || (kind === 'commit' && burstMs > 0);
+  const wasDeposed = deposesLeader && leaderBefore !== null && isSlow(leaderBefore);
+  const handOvers = leaders === 2 && wasDeposed && bestFastVoterLeads(simulation, isSlow) ? 1 : 0;
   state = 'stopping';
   if (!simulation.pass(2 * timeoutMs, () => state === 'stopped')) return false;
   end();
