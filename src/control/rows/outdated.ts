@@ -55,7 +55,7 @@ export async function copiesAfterRecovery(
  * - `closure`: the record says that the tenant serves, but its group has been deleted, fenced or purged since.
  */
 export function compare(
-  record: Pick<TenantRecord, 'tenant' | 'stateBefore'>,
+  record: Pick<TenantRecord, 'tenant' | 'stateBefore' | 'isBeingAdopted'>,
   { status, newest }: Copies,
 ): 'opening' | 'closure' | null {
   const { revision, deleted_at } = record.tenant;

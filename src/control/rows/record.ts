@@ -198,6 +198,8 @@ export interface TenantRecord {
    * flag, because version 0.3.0 keeps unknown fields when it undeletes a tenant.
    */
   readonly closedRevision?: number | undefined;
+  /** An implicit tenant has this until its adoption is finished. Read it with `servingState`. */
+  readonly isBeingAdopted?: true | undefined;
   /** A clone has this until it serves requests. */
   readonly copy?: Copy | undefined;
   /**
@@ -232,9 +234,17 @@ export function isReserved({ state, updated_at, deleted_at = '', purge_at = '' }
   return state === 'deleted' && updated_at === undefined && keptMs < dayMs;
 }
 
+/** The tenant's state, except that a tenant that is being adopted counts as active, because its group keeps serving. */
+export function servingState(
+  record: Pick<TenantRecord, 'tenant' | 'isBeingAdopted'>,
+): Tenant['state'] {
+  const { state } = record.tenant;
+  return state === 'creating' && record.isBeingAdopted ? 'active' : state;
+}
+
 /** Whether clients have been able to use the tenant. */
-export function hasServed({ tenant, stateBefore }: Pick<TenantRecord, 'tenant' | 'stateBefore'>) {
-  return (stateBefore ?? tenant.state) !== 'creating' && !isReserved(tenant);
+export function hasServed(record: Pick<TenantRecord, 'tenant' | 'stateBefore' | 'isBeingAdopted'>) {
+  return (record.stateBefore ?? servingState(record)) !== 'creating' && !isReserved(record.tenant);
 }
 
 const copySchema: v.GenericSchema<Copy> = v.object({
@@ -264,6 +274,7 @@ const storedSchema: v.GenericSchema<StoredRecord> = v.object({
   stateBefore: v.exactOptional(v.nullable(v.picklist(tenantStates))),
   usage: v.optional(usageSchema),
   closedRevision: v.optional(wholeNumber),
+  isBeingAdopted: v.optional(v.literal(true)),
   copy: v.optional(copySchema),
   founders: v.optional(foundersSchema),
   placement: v.optional(placementSchema),
@@ -289,6 +300,7 @@ export function parseRecord(row: Row): TenantRecord {
     stateBefore = null,
     usage,
     closedRevision,
+    isBeingAdopted,
     copy,
     founders,
     placement,
@@ -303,6 +315,7 @@ export function parseRecord(row: Row): TenantRecord {
     stateBefore,
     usage,
     closedRevision,
+    isBeingAdopted,
     copy,
     founders,
     placement,
@@ -323,6 +336,7 @@ export function serializeRecord({
   stateBefore,
   usage,
   closedRevision,
+  isBeingAdopted,
   copy,
   founders,
   placement,
@@ -334,6 +348,7 @@ export function serializeRecord({
     ...(stateBefore && { stateBefore }),
     usage,
     closedRevision,
+    isBeingAdopted,
     copy,
     founders,
     placement,

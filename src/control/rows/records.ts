@@ -66,7 +66,7 @@ export function isClosed({ tenant, due, closedRevision }: TenantRecord): boolean
 /** Replaces `before` by `after`, in one transaction with the other changes. Throws Conflict. */
 export async function writeRecord(
   context: ControlContext,
-  before: Pick<TenantRecord, 'tenant' | 'due' | 'modRevision'>,
+  before: Pick<TenantRecord, 'tenant' | 'due' | 'modRevision' | 'isBeingAdopted'>,
   after: Omit<TenantRecord, 'modRevision'>,
   { unchanged = [], put = [], drop = [], ...more }: Partial<RegistryChange> = {},
 ): Promise<TenantRecord> {

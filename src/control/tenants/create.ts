@@ -85,14 +85,10 @@ export async function createTenant(
     const start = outage && (await prepareInOutage(context, tenant, outage, isRetired));
     const audit = ['tenant-create', name, { id: tenant.id, ...spec }] as const;
     const hasDefaultSize = spec.size === undefined;
-    const record = await insertRecord(
-      context,
-      tenant,
-      retiredRevision,
-      audit,
-      hasDefaultSize,
-      start ?? {},
-    );
+    const record = await insertRecord(context, tenant, retiredRevision, audit, hasDefaultSize, {
+      ...start,
+      ...(spec.adopt && { isBeingAdopted: true }),
+    });
     return { record, outage, isRetired };
   });
   if (record.tenant.state !== 'creating') return { ...progressOf(record), isNew: false };
@@ -175,7 +171,9 @@ export function insertRecord(
   retiredRevision: bigint,
   audit: AuditEvent,
   hasDefaultSize: boolean,
-  start: Partial<Pick<TenantRecord, 'copy' | 'founders' | 'placement' | 'isResizing'>> = {},
+  start: Partial<
+    Pick<TenantRecord, 'copy' | 'founders' | 'placement' | 'isResizing' | 'isBeingAdopted'>
+  > = {},
 ): Promise<TenantRecord> {
   const growsWithNodes = hasDefaultSize && tenant.size === 1;
   const due = firstDue(tenant);

@@ -9,7 +9,7 @@ import { configOf } from '../../common/settings/config.ts';
 import { dayMs } from '../../common/util/parse-time.ts';
 import { agreedTime } from '../agreed-time.ts';
 import { type ControlContext, readRow } from '../registry.ts';
-import { type Tenant, type TenantRecord, usageKey } from '../rows/record.ts';
+import { servingState, type Tenant, type TenantRecord, usageKey } from '../rows/record.ts';
 import { firstDue } from '../rows/records.ts';
 import { lastReport } from '../rows/reports.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
@@ -37,12 +37,14 @@ export async function asDeleted(
   // A tenant that has never served counts as closed at once. Routers do not resolve the name of a tenant that
   // is being created, unless they take the name for the ID.
   const isDirect = configOf(context.env).openTenants && tenant.id === tenant.name;
-  const hasNeverServed = tenant.state === 'creating' && !isDirect && !isPlaceholder(record);
+  const stateBefore = servingState(record);
+  const hasNeverServed = stateBefore === 'creating' && !isDirect && !isPlaceholder(record);
   return {
     ...record,
     tenant: deletedTenant,
     due: firstDue(deletedTenant),
-    stateBefore: tenant.state,
+    stateBefore,
+    isBeingAdopted: undefined,
     usage,
     closedRevision: hasNeverServed ? deletedTenant.revision : undefined,
   };

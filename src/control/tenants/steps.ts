@@ -84,7 +84,14 @@ export async function finishCreation(
   const lacksNodes = record.founders !== undefined && record.isResizing;
   const due = lacksNodes ? dueKey(jobTimeMs(), tenant.id) : firstDue(active);
   const founders = record.founders ?? record.copy?.founders;
-  const growing = { ...record, tenant: active, due, founders, copy: undefined };
+  const growing = {
+    ...record,
+    tenant: active,
+    due,
+    founders,
+    copy: undefined,
+    isBeingAdopted: undefined,
+  };
   const written = await writeRecord(context, record, growing);
   if (!lacksNodes) await tryStep(context, written, finishChange);
   return active;

@@ -4,12 +4,10 @@ import { RestoredName } from '../../../src/control/tenants/restored-name.ts';
 import { restoreClock } from '../../support/real-clock.ts';
 import { makeUnreadable } from '../damage.ts';
 import { Acme } from '../fleet-members.ts';
-import { access, ensureToken, Session } from './clients.ts';
-import type { Access } from './ledger.ts';
+import { Session } from './clients.ts';
 import { hasSoundMajority, membersOf, recordHarm } from './members.ts';
 import { copiesOf } from './placement.ts';
 import { Run } from './run.ts';
-import { checkSafety } from './safety.ts';
 import { checkProgressWhileSlow } from './slowness.ts';
 
 afterEach(restoreClock);
@@ -96,50 +94,4 @@ test('a purged group is sound only while its slots are readable', { tags: 'long'
   recordHarm(run, group, 1);
   makeUnreadable(group, 1, 'sqlite_master');
   expect(hasSoundMajority(run, group)).toBe(false);
-});
-
-test('an undeleted tenant keeps the writes that precede the end of its adoption', {
-  tags: 'long',
-}, async () => {
-  const run = new Run(1, { nodes: 0, vars: { MEMBERS: '1', OPEN_TENANTS: 'true' } }, () => {});
-  const { fleet, ledger } = run;
-  const [operatorSite, clientSite] = fleet.routers as [number, number];
-  const path = '/admin/tenants/acme';
-  const stateOf = () => ledger.current('acme').record?.tenant.state;
-  /** Repeats the request with a router that crashes one call later each time, until `isFarEnough`. */
-  const interrupt = async (
-    method: string,
-    suffix: string,
-    body: object,
-    isFarEnough: () => unknown,
-  ) => {
-    for (let calls = 0; calls < 50; calls += 1) {
-      fleet.crashRouterLater(operatorSite, calls);
-      const exchange = await run.send(method, path + suffix, body, { site: operatorSite });
-      ledger.actions.push({ ...exchange, name: 'acme', effect: 'take', backup: undefined });
-      if (await isFarEnough()) return;
-    }
-  };
-  const scenario = async () => {
-    await ensureToken(run, 'acme');
-    const client = { site: clientSite, key: 'a', token: ledger.tokens[0] };
-    await access(run, 'acme', 'PUT', client);
-    await interrupt('PUT', '', { adopt: true }, stateOf);
-    expect(stateOf()).toBe('creating');
-    const deletion = await run.insist('DELETE', path);
-    ledger.actions.push({ ...deletion, name: 'acme', effect: 'free', backup: undefined });
-    expect((await access(run, 'acme', 'PUT', client)).outcome).toBe('failed');
-    await interrupt('POST', '/undelete', { id: 'acme' }, stateOf);
-    await interrupt('POST', '/undelete', { id: 'acme' }, async () => {
-      fleet.crashRouter(clientSite);
-      return (await access(run, 'acme', 'PUT', client)).outcome === 'ok';
-    });
-    const { outcome, written } = ledger.accesses.at(-1) as Access;
-    expect([outcome, stateOf()]).toEqual(['ok', 'creating']);
-    await fleet.sleep(600_000);
-    expect(stateOf()).toBe('active');
-    expect((await access(run, 'acme', 'GET', client)).json.value).toBe(written);
-  };
-  await fleet.world.settle(scenario());
-  checkSafety(ledger);
 });

@@ -68,10 +68,7 @@ export interface Action extends Exchange {
 export interface NameState {
   readonly since: Moment;
   readonly record: TenantRecord | null;
-  /**
-   * The ID of the tenant that has the name. A tenant that is being created does not have it yet, unless it is an
-   * implicit one that is being adopted.
-   */
+  /** The ID of the tenant that has the name. A tenant that is being created does not have it yet. */
   readonly holder: string | null;
 }
 
@@ -150,18 +147,6 @@ export class Ledger {
     return name === defaultTenant || this.fleet.vars.OPEN_TENANTS === 'true' ? name : null;
   }
 
-  /**
-   * A deletion can interrupt an adoption, and an undeletion resumes it. The group then accepts its tokens again while
-   * the record is still `creating`.
-   */
-  private hasName({ tenant: { id, name, state, created_at } }: TenantRecord): boolean {
-    const isAdoption = ({ holder, record }: NameState) =>
-      holder === id &&
-      record?.tenant.state === 'creating' &&
-      record.tenant.created_at === created_at;
-    return state !== 'creating' || this.statesOf(name).some(isAdoption);
-  }
-
   private followRegistry(): void {
     for (const instance of this.fleet.group(systemTenant).running) {
       const machine = runningMemberOf(instance)?.machine;
@@ -180,7 +165,7 @@ export class Ledger {
     if (row && row.modRevision === before.record?.modRevision) return;
     const record = row && parseRecord(row);
     const implicit = this.readRow(machine, retiredKey(name)) ? null : this.implicitHolder(name);
-    const holder = record && this.hasName(record) ? record.tenant.id : implicit;
+    const holder = record && record.tenant.state !== 'creating' ? record.tenant.id : implicit;
     if (record === before.record && holder === before.holder) return;
     this.statesOf(name).push({ since: this.now(), record, holder });
     const { id = 'no record', state, move } = record?.tenant ?? {};

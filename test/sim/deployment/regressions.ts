@@ -54,7 +54,7 @@ export const regressions: readonly Regression[] = [
   {
     seed: 71104509,
     focus: 'names',
-    bug: 'the checker left a name free while an undeletion resumed an adoption',
+    bug: 'a deleted tenant whose adoption was unfinished counted as never having served',
   },
   { seed: 70104498, focus: 'names', bug: 'the checker took an unreadable purged group for sound' },
 ];
