@@ -5,6 +5,7 @@
  */
 
 import { get } from '../../../cli/linearizability/history.ts';
+import { slowRoundTripMs } from '../../../src/common/protocol/limits.ts';
 import { slotOf } from '../../../src/node-do/ids.ts';
 import { isMember } from '../../../src/raft/configuration.ts';
 import { defaultSettings } from '../../../src/raft/settings.ts';
@@ -57,10 +58,10 @@ export function idlesWithBrokenLink(simulation: Simulation, client: Client): boo
 /**
  * How much longer distant members may search for a leader that cannot reach them. The first search waits up to two
  * election timeouts, and each later one twice as long. Every election timeout includes the slack, which is two round
- * trips (consensus-rules.md 25).
+ * trips if those are slow (consensus-rules.md 25).
  */
 function searchSlackMs({ plan }: Simulation): number {
   const timeouts = 2 * (2 ** defaultSettings.searchAttemptsMax - 1);
   const roundTripMs = 2 * latencyFactorMax * plan.shape.latencyMs;
-  return timeouts * 2 * roundTripMs;
+  return roundTripMs < slowRoundTripMs ? 0 : timeouts * 2 * roundTripMs;
 }

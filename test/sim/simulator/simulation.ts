@@ -77,6 +77,8 @@ export class Simulation {
   readonly admin: Admin;
   readonly counts = new Map<string, number>();
   readonly fingerprint = new Fingerprint();
+  /** The terms whose leader has asked another member to take over. */
+  readonly handOverTerms = new Set<number>();
   /** Superseded instances that have not noticed yet. */
   readonly supersededInstances = new Set<Instance>();
   lateAlarmsMs = 0;
@@ -137,7 +139,10 @@ export class Simulation {
         this.catchUpProgress += effects.chunks.length;
         if (core.role !== 'leader') this.catchUpProgress += effects.append.length;
       },
-      steps: (core, message) => this.groups.steps(core, message),
+      steps: (core, message) => {
+        if (message.type === 'timeoutNow') this.handOverTerms.add(message.term);
+        this.groups.steps(core, message);
+      },
       readBegins: (core, id) => this.groups.readBegins(core, id),
       usesLease: (isMarked) =>
         this.current === null || this.readLeases.served(this.current, isMarked),

@@ -100,7 +100,9 @@ export function progressesWhileSlow(
   // A leader behind a slow link, or whose commits are slow in bursts, is deposed instead of choosing its successor. The
   // winner may then have to hand over to a better-ranked voter.
   const { kind, burstMs } = slowdown;
-  const deposesLeader = kind === 'roundTrip' || (kind === 'commit' && burstMs > 0);
+  const deposesLeader =
+    kind === 'roundTrip' ||
+    (kind === 'commit' && burstMs > 0 && !simulation.handOverTerms.has(termBefore));
   const wasDeposed = deposesLeader && leaderBefore !== null && isSlow(leaderBefore);
   const handOvers = leaders === 2 && wasDeposed && bestFastVoterLeads(simulation, isSlow) ? 1 : 0;
   state = 'stopping';
