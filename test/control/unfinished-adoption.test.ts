@@ -1,5 +1,5 @@
 // @module-tag long
-/** An implicit tenant keeps serving while it is being adopted, although its record is `creating`. */
+/** An implicit tenant's group stays open while it is being adopted, although its record is `creating`. */
 import { afterEach, expect, test } from 'vitest';
 import { Deployment, hour, minute } from '../sim/disaster.ts';
 import { restoreClock } from '../support/real-clock.ts';
@@ -10,15 +10,7 @@ afterEach(restoreClock);
 const path = '/admin/tenants/acme';
 const setup = { nodes: 0, vars: { MEMBERS: '1', REPLACE_AFTER: 'off' } };
 
-/** Repeats the adoption with a router that crashes one call later each time, until the record exists. */
-async function interruptAdoption(run: Operator): Promise<void> {
-  const site = 1;
-  for (let calls = 0; !run.ledger.current('acme').record; calls += 1) {
-    run.fleet.crashRouterLater(site, calls);
-    await run.send('PUT', path, { adopt: true }, { site });
-  }
-  expect(run.ledger.current('acme').record?.tenant.state).toBe('creating');
-}
+const interruptAdoption = (run: Operator) => run.interruptCreation('acme', { adopt: true });
 
 /** Returns a function that writes with a token of the implicit tenant. */
 async function createImplicit(run: Operator) {

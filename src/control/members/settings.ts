@@ -49,7 +49,10 @@ export function settingsOf(context: ControlContext, tenant: Tenant, placement?: 
   });
 }
 
-/** Returns the revision of the group's settings. If this throws Unfinished, the group may or may not have the new ones. */
+/**
+ * Returns the revision of the group's settings, and whether they close it. If this throws Unfinished, the group may or
+ * may not have the new ones.
+ */
 export async function applySettings(
   context: ControlContext,
   tenant: Tenant,
@@ -60,7 +63,7 @@ export async function applySettings(
   // A group that has ignored its deletion must not count as closed.
   if (value.state === State.DELETED && current.state !== State.DELETED)
     throw new Unfinished(`${tenant.id} has newer settings than its record`);
-  return { revision: Number(current.revision) };
+  return { revision: Number(current.revision), isClosed: current.state === State.DELETED };
 }
 
 /**

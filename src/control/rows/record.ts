@@ -234,7 +234,7 @@ export function isReserved({ state, updated_at, deleted_at = '', purge_at = '' }
   return state === 'deleted' && updated_at === undefined && keptMs < dayMs;
 }
 
-/** The tenant's state, except that a tenant that is being adopted counts as active, because its group keeps serving. */
+/** The tenant's state, except that a tenant that is being adopted counts as active, because its group is open. */
 export function servingState(
   record: Pick<TenantRecord, 'tenant' | 'isBeingAdopted'>,
 ): Tenant['state'] {

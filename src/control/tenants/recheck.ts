@@ -24,8 +24,9 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { requireStillDeleted } from '../rows/outdated.ts';
-import { deletedKey } from '../rows/record.ts';
+import { deletedKey, type Tenant } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
+import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { hasLostDeletion, lostDeletionReason } from './missed.ts';
 
 const checksAtOnce = 4;
@@ -101,8 +102,10 @@ async function recheck(context: ControlContext, key: string): Promise<void> {
   if (record === null) return;
   const { name, state } = record.tenant;
   if (state === 'deleted') return requireStillDeleted(context, record);
-  if (state === 'creating' || state === 'purging') return;
+  if (state === 'purging' || isPlaceholder(record)) return;
+  // The registry may have lost both the end of a creation and a later closure.
+  const tenant: Tenant = { ...record.tenant, state: state === 'creating' ? 'active' : state };
   // The tenant's own job finishes a replacement whose fence is committed.
-  if ((await hasLostDeletion(context, record)) && !record.replacement)
+  if ((await hasLostDeletion(context, { ...record, tenant })) && !record.replacement)
     throw new Unfinished(lostDeletionReason(name));
 }

@@ -28,7 +28,7 @@ import {
 import { createObjectsInRegions, wipeAllCopies } from '../members/slots.ts';
 import { ChangeRefused, requireLeader } from '../membership.ts';
 import { type ControlContext, RegistryError, retryOnConflict } from '../registry.ts';
-import { requireStillDeleted } from '../rows/outdated.ts';
+import { copiesAfterRecovery, requireStillDeleted } from '../rows/outdated.ts';
 import { envFor, hasReadSettings, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { dropRecord, firstDue, isClosed, writeRecord } from '../rows/records.ts';
 import { closeUsageWrites } from '../usage/daily.ts';
@@ -77,7 +77,10 @@ export async function finishCreation(
   const record = await copyKeys(context, founded);
   await requireLeader(regionalContext, tenant.id);
   // An adopted group may have settings from a registry that was lost, and would ignore lower revisions.
-  const { revision } = await applySettings(context, tenant);
+  const group = await applySettings(context, tenant);
+  // But the revision of a closure that a recovered registry has lost would hide that closure, and the next change would reopen the group.
+  const hasLostClosure = group.isClosed && (await copiesAfterRecovery(context, tenant.id)) !== null;
+  const { revision } = hasLostClosure ? tenant : group;
   const active: Tenant = { ...tenant, revision, state: 'active' };
   if (!record.isResizing && !hasReadSettings(tenant)) return settle(context, record, active);
   // The tenant serves while its replicas join, and so does a copy, which begins with one member.
