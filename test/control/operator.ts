@@ -19,16 +19,6 @@ export class Operator extends Run {
     await this.ok('PUT', `/t/${name}/v1/kv/k`, 1);
   }
 
-  /** Repeats the creation with a router that crashes one call later each time, until the record exists. */
-  async interruptCreation(name: string, spec: object) {
-    const site = 1;
-    for (let calls = 0; !this.ledger.current(name).record; calls += 1) {
-      this.fleet.crashRouterLater(site, calls);
-      await this.send('PUT', `/admin/tenants/${name}`, spec, { site });
-    }
-    expect(this.ledger.current(name).record?.tenant.state).toBe('creating');
-  }
-
   async add(count = 1) {
     for (let left = count; left > 0; left -= 1) {
       await addNode(this);

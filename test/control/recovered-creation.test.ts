@@ -1,40 +1,81 @@
 // @module-tag long
 /** The registry is recovered from a member whose record of a tenant is still `creating`. */
-import { afterEach, expect } from 'vitest';
+import { afterEach, describe, expect } from 'vitest';
+import { beginRebuild, finishRebuild } from '../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import { membersOf } from '../sim/deployment/members.ts';
-import { minute } from '../sim/disaster.ts';
+import { discardNode } from '../sim/deployment/nodes.ts';
+import { hour, minute } from '../sim/disaster.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { type Operator, scenario } from './operator.ts';
 
 afterEach(restoreClock);
 
 const path = '/admin/tenants/acme';
-const setup = { nodes: 0, vars: { MEMBERS: '3', REPLACE_AFTER: 'off' } };
+const key = '/t/acme/v1/kv/k';
+const cloudflare = { nodes: 0, vars: { MEMBERS: '3', REPLACE_AFTER: 'off' } };
+const cluster = { nodes: 3, vars: { REPLACE_AFTER: 'off' } };
 
-/** The registry loses the end of the creation, and whatever `change` does afterwards. */
-async function loseChange(run: Operator, adopt: boolean, change: () => Promise<unknown>) {
-  const { fleet } = run;
-  if (adopt) await run.create('acme');
+interface Creation {
+  readonly setup: typeof cloudflare | typeof cluster;
+  prepare?(run: Operator): unknown;
+  send(run: Operator): Promise<unknown>;
+}
+
+const creations = {
+  creation: { setup: cloudflare, send: (run) => run.ok('PUT', path, {}) },
+  adoption: {
+    setup: cloudflare,
+    prepare: (run) => run.create('acme'),
+    send: (run) => run.ok('PUT', path, { adopt: true }),
+  },
+  clone: {
+    setup: cloudflare,
+    prepare: (run) => run.create('source', {}),
+    send: (run) => run.ok('POST', '/admin/tenants/source/clone', { as: 'acme' }),
+  },
+  'creation while a node is down': {
+    setup: cluster,
+    prepare: (run) => run.fleet.sleep(minute).then(() => run.stop(3)),
+    send: (run) => run.send('PUT', path, {}, { site: 1 }),
+  },
+} satisfies Record<string, Creation>;
+
+/** Creates the tenant, and cuts off a follower of the registry once that has the first record. Returns the follower. */
+async function createWithLaggingFollower(run: Operator, { prepare, send }: Creation) {
+  const { fleet, ledger } = run;
+  await prepare?.(run);
   await fleet.sleep(5 * minute);
-  await run.interruptCreation('acme', { adopt });
-  await fleet.sleep(1_000);
-  const registry = fleet.group('_system');
-  const members = membersOf(registry);
-  const voters = members.map(({ place }) => place);
-  const { place, groupId } = members.find(({ role }) => role !== 'leader') ?? {};
+  const follower = membersOf(fleet.group('_system')).find(
+    ({ role, place }) => role !== 'leader' && !fleet.down.has(fleet.siteOf('_system', place)),
+  );
+  if (!follower) throw new Error('the registry has no follower');
+  const creating = send(run);
+  while (!ledger.current('acme').record) await fleet.sleep(1);
   fleet.blocks.add({
     how: 'refuse',
-    affects: (id, ...ends) => id === '_system' && ends.some(({ slot }) => slot === place),
+    affects: (id, ...ends) => id === '_system' && ends.some(({ slot }) => slot === follower.place),
   });
-  await run.ok('PUT', path, {});
-  await change();
-  const statesBefore = run.ledger.statesOf('acme').length;
+  fleet.down.clear();
+  await creating;
+  await fleet.sleep(7 * minute);
+  return follower;
+}
+
+/** The registry loses the end of the creation, and whatever `change` does afterwards. */
+async function loseChange<T>(run: Operator, creation: Creation, change: () => Promise<T>) {
+  const { fleet, ledger } = run;
+  const { place, groupId } = await createWithLaggingFollower(run, creation);
+  const result = await change();
+  const statesBefore = ledger.statesOf('acme').length;
+  const registry = fleet.group('_system');
+  const voters = membersOf(registry).map((member) => member.place);
   for (const slot of voters) if (slot !== place) registry.wipe(slot);
   fleet.blocks.clear();
   await run.insist('POST', '/t/_system/v1/recover', { place, group: groupId });
   await run.insist('PUT', '/t/_system/v1/members', { voters });
-  expect(run.ledger.statesOf('acme')[statesBefore]?.record?.tenant.state).toBe('creating');
+  expect(ledger.statesOf('acme')[statesBefore]?.record?.tenant.state).toBe('creating');
   await fleet.sleep(30 * minute);
+  return result;
 }
 
 async function failures(run: Operator): Promise<string[]> {
@@ -42,49 +83,64 @@ async function failures(run: Operator): Promise<string[]> {
   return items.map(({ error }: { error: string }) => error);
 }
 
-for (const adopt of [true, false]) {
-  const title = adopt ? 'an adoption' : 'a creation';
+scenario('a creation that nothing has followed is finished again', cloudflare, async (run) => {
+  await loseChange(run, creations.creation, () => run.ok('PUT', key, 7));
+  expect(await run.ok('GET', path)).toMatchObject({ state: 'active', id: 'acme' });
+  expect((await run.ok('GET', key)).value).toBe('7');
+  expect(await failures(run)).toEqual([]);
+});
 
-  scenario(`${title} is finished again`, setup, async (run) => {
-    await loseChange(run, adopt, () => run.ok('PUT', '/t/acme/v1/kv/k', 7));
-    expect(await run.ok('GET', path)).toMatchObject({ state: 'active', id: 'acme' });
-    expect((await run.ok('GET', '/t/acme/v1/kv/k')).value).toBe('7');
-    expect(await failures(run)).toEqual([]);
-  });
+describe.for(Object.entries(creations))('after a lost %s', ([, creation]) => {
+  // A replaced tenant is purged at once if it is empty.
+  for (const when of ['before', 'after'])
+    scenario(`a replacement ${when} a write is recorded again`, creation.setup, async (run) => {
+      const { id } = await loseChange(run, creation, async () => {
+        if (when === 'after') await run.insist('PUT', key, 7);
+        return run.ok('POST', `${path}/replace`, {});
+      });
+      expect(await run.ok('GET', path)).toMatchObject({ state: 'active', id });
+      await run.ok('PATCH', path, { quota_bytes: 9_000_000 });
+      // A restarted router first tries the replaced group, which must still be closed.
+      run.fleet.crashRouter(1);
+      await run.send('PUT', key, 11, { site: 1 });
+      for (const site of run.fleet.routers) {
+        const get = () => run.send('GET', key, undefined, { site });
+        // A router that has cached the old ID may refuse its first request.
+        const { json, route } = await get().then(get);
+        expect([json.value, route.last]).toEqual(['11', id]);
+      }
+      expect(await failures(run)).toEqual([]);
+    });
 
-  // A replaced tenant that is empty is purged at once.
-  for (const hasData of adopt ? [true] : [true, false])
-    scenario(
-      `a replacement after ${title} is recorded again (data: ${hasData})`,
-      setup,
-      async (run) => {
-        let id = '';
-        await loseChange(run, adopt, async () => {
-          if (hasData) await run.create('acme');
-          ({ id } = await run.ok('POST', `${path}/replace`, {}));
-        });
-        expect(await run.ok('GET', path)).toMatchObject({ state: 'active', id });
-        await run.ok('PATCH', path, { quota_bytes: 9_000_000 });
-        // A restarted router first tries the replaced group, which must still be closed.
-        run.fleet.crashRouter(1);
-        await run.send('PUT', '/t/acme/v1/kv/k', 11, { site: 1 });
-        for (const site of run.fleet.routers) {
-          const get = () => run.send('GET', '/t/acme/v1/kv/k', undefined, { site });
-          // A router that has cached the old ID may refuse its first request.
-          const { json, route } = await get().then(get);
-          expect([json.value, route.last]).toEqual(['11', id]);
-        }
-        expect(await failures(run)).toEqual([]);
-      },
-    );
-
-  scenario(`a deletion after ${title} is reported until it is repeated`, setup, async (run) => {
-    await loseChange(run, adopt, () => run.ok('DELETE', path));
-    expect(await failures(run)).toEqual([expect.stringContaining('has lost the deletion of acme')]);
+  scenario('a deletion is reported, and its remedy keeps the data', creation.setup, async (run) => {
+    const { id } = await loseChange(run, creation, async () => {
+      await run.insist('PUT', key, 7);
+      return run.ok('DELETE', path);
+    });
+    expect((await failures(run)).join()).toContain('has lost the deletion of acme');
     await run.send('PATCH', path, { quota_bytes: 9_000_000 });
-    expect((await run.send('PUT', '/t/acme/v1/kv/k', 11)).outcome).toBe('failed');
+    expect((await run.send('PUT', key, 11)).outcome).toBe('failed');
     await run.ok('DELETE', path);
-    await run.fleet.sleep(120 * minute);
+    await run.ok('POST', `${path}/undelete`, { id });
+    await run.fleet.sleep(2 * hour);
+    expect((await run.insist('GET', key)).json.value).toBe('7');
     expect(await failures(run)).toEqual([]);
   });
-}
+});
+
+scenario('--force-new-cluster recovers the successor', cluster, async (run) => {
+  const { fleet } = run;
+  const { place } = await createWithLaggingFollower(run, creations.creation);
+  await run.insist('PUT', key, 7);
+  const { id } = await run.ok('POST', `${path}/replace`, {});
+  await run.insist('PUT', key, 11);
+  await fleet.sleep(2 * minute);
+  const site = fleet.siteOf('_system', place);
+  for (const node of [...fleet.sites]) if (node !== site) discardNode(run, node);
+  fleet.blocks.clear();
+  await fleet.inRouter(site, beginRebuild);
+  await fleet.inRouter(site, finishRebuild);
+  await fleet.sleep(30 * minute);
+  const { json, route } = await run.send('GET', key, undefined, { site });
+  expect([json.value, route.last]).toEqual(['11', id]);
+});

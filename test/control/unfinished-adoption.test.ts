@@ -10,7 +10,15 @@ afterEach(restoreClock);
 const path = '/admin/tenants/acme';
 const setup = { nodes: 0, vars: { MEMBERS: '1', REPLACE_AFTER: 'off' } };
 
-const interruptAdoption = (run: Operator) => run.interruptCreation('acme', { adopt: true });
+/** Repeats the adoption with a router that crashes one call later each time, until the record exists. */
+async function interruptAdoption(run: Operator): Promise<void> {
+  const site = 1;
+  for (let calls = 0; !run.ledger.current('acme').record; calls += 1) {
+    run.fleet.crashRouterLater(site, calls);
+    await run.send('PUT', path, { adopt: true }, { site });
+  }
+  expect(run.ledger.current('acme').record?.tenant.state).toBe('creating');
+}
 
 /** Returns a function that writes with a token of the implicit tenant. */
 async function createImplicit(run: Operator) {

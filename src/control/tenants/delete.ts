@@ -38,6 +38,7 @@ import {
   TenantError,
   unsupportedTenantReason,
 } from './errors.ts';
+import { checkStillUnfinished } from './missed.ts';
 import { learnClosed } from './names.ts';
 import { checkReplaced } from './replace.ts';
 import { beginPurge, finishDeletion, finishPurge, type OperationResult, tryStep } from './steps.ts';
@@ -76,6 +77,7 @@ export async function deleteTenant(
       await dropRecord(context, record, { ...(await writesForDeletion(context, record)), audit });
       return { tenant: { ...record.tenant, state: 'purging' }, isFinished: true } as const;
     }
+    await checkStillUnfinished(context, record);
     // An unfinished clone is purged at once, and so is a group that may never have started.
     const isPartial = record.copy || (record.founders && record.tenant.state === 'creating');
     return releaseName(

@@ -5,10 +5,12 @@
  */
 
 import { replacedBy } from '../../group/status.ts';
+import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
 import { deletedKey, type TenantRecord } from '../rows/record.ts';
-import { readRecord } from '../rows/records.ts';
+import { readRecord, writeRecord } from '../rows/records.ts';
+import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
 import { swap } from './replace.ts';
 import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
@@ -68,3 +70,32 @@ export async function hasLostDeletion(context: ControlContext, record: TenantRec
 
 export const lostDeletionReason = (name: string) =>
   `the registry has lost the deletion of ${name}; delete it again, and undelete it if you need it`;
+
+/** The record after the end of its creation, which a recovered registry may have lost. Any other record is unchanged. */
+export function asIfCreated(record: TenantRecord): TenantRecord {
+  if (record.tenant.state !== 'creating' || isPlaceholder(record)) return record;
+  const { tenant, founders = record.copy?.founders } = record;
+  const finished = { founders, copy: undefined, isBeingAdopted: undefined };
+  return { ...record, tenant: { ...tenant, state: 'active' }, ...finished };
+}
+
+/**
+ * Activates a `creating` record whose group has been closed since, so that the lost closure is handled like any other.
+ * Throws Conflict after doing so, and Unfinished if it cannot tell.
+ */
+export async function recordMissedCreation(context: ControlContext, record: TenantRecord) {
+  const created = asIfCreated(record);
+  if (created === record || (await lostChangeOf(context, created)) !== 'closure') return;
+  await writeRecord(context, record, created);
+  throw new RegistryConflict();
+}
+
+/**
+ * Call this before a step that may discard an unfinished tenant. Members that do not respond are no obstacle, because
+ * they are often the reason for that step. Throws Conflict if the tenant turns out to have been finished.
+ */
+export async function checkStillUnfinished(context: ControlContext, record: TenantRecord) {
+  await recordMissedCreation(context, record).catch((error) => {
+    if (!(error instanceof Unfinished)) throw error;
+  });
+}

@@ -24,10 +24,9 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { requireStillDeleted } from '../rows/outdated.ts';
-import { deletedKey, type Tenant } from '../rows/record.ts';
+import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { isPlaceholder } from '../rows/tenant-restore.ts';
-import { hasLostDeletion, lostDeletionReason } from './missed.ts';
+import { hasLostDeletion, lostDeletionReason, recordMissedCreation } from './missed.ts';
 
 const checksAtOnce = 4;
 /** With more failures than this, the next pass checks all tenants again. */
@@ -102,10 +101,9 @@ async function recheck(context: ControlContext, key: string): Promise<void> {
   if (record === null) return;
   const { name, state } = record.tenant;
   if (state === 'deleted') return requireStillDeleted(context, record);
-  if (state === 'purging' || isPlaceholder(record)) return;
-  // The registry may have lost both the end of a creation and a later closure.
-  const tenant: Tenant = { ...record.tenant, state: state === 'creating' ? 'active' : state };
+  if (state === 'creating') return recordMissedCreation(context, record);
+  if (state === 'purging') return;
   // The tenant's own job finishes a replacement whose fence is committed.
-  if ((await hasLostDeletion(context, { ...record, tenant })) && !record.replacement)
+  if ((await hasLostDeletion(context, record)) && !record.replacement)
     throw new Unfinished(lostDeletionReason(name));
 }

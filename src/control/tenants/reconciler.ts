@@ -10,7 +10,7 @@ import { readAnyRecord } from '../rows/implicit.ts';
 import { deletedKey, parseRecord, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
-import { hasLostDeletion } from './missed.ts';
+import { checkStillUnfinished, hasLostDeletion } from './missed.ts';
 import { finishReplacement } from './replace.ts';
 import { finishChange, finishCreation, finishPurge, maintainDeleted } from './steps.ts';
 
@@ -71,7 +71,7 @@ async function awaitsFinalBackup(context: ControlContext, record: TenantRecord):
 const awaitsNodes = ({ founders, tenant }: TenantRecord) =>
   founders !== undefined && tenant.state !== 'purging';
 
-function runStep(context: ControlContext, record: TenantRecord): Promise<unknown> {
+async function runStep(context: ControlContext, record: TenantRecord): Promise<unknown> {
   if (record.replacement) return finishReplacement(context, record);
   switch (record.tenant.state) {
     case 'purging':
@@ -79,6 +79,7 @@ function runStep(context: ControlContext, record: TenantRecord): Promise<unknown
     case 'deleted':
       return maintainDeleted(context, record);
     case 'creating':
+      if (record.copy || record.founders) await checkStillUnfinished(context, record);
       return finishCreation(context, record);
     default:
       return finishChange(context, record);

@@ -32,7 +32,7 @@ import type { ControlEnv } from '../../../control/env.ts';
 import { changeNodes, withoutNode } from '../../../control/nodes/change.ts';
 import { readSizes } from '../../../control/nodes/sizes.ts';
 import { tenantsOf } from '../../../control/nodes/tenants.ts';
-import { recordMissedReplacement } from '../../../control/tenants/missed.ts';
+import { asIfCreated, recordMissedReplacement } from '../../../control/tenants/missed.ts';
 import { startDeadline } from '../../../group/deadline.ts';
 import { findCopies, rebuildGroup } from './group.ts';
 
@@ -155,7 +155,7 @@ async function rebuildAll(env: ControlEnv, results: Map<TenantId, boolean>): Pro
     if (
       record &&
       !results.has(id) &&
-      (await recordMissedReplacement(context(), record, await findCopies(env, id)))
+      (await recordMissedReplacement(context(), asIfCreated(record), await findCopies(env, id)))
     )
       return console.log(
         `Tenant ${record.tenant.name}: recorded a replacement that the registry had lost`,

@@ -23,6 +23,7 @@ import { readAnyRecord } from '../../../control/rows/implicit.ts';
 import { compare } from '../../../control/rows/outdated.ts';
 import { hasServed } from '../../../control/rows/record.ts';
 import type { SizeSource } from '../../../control/rows/wanted-voters.ts';
+import { asIfCreated } from '../../../control/tenants/missed.ts';
 import { finishRecovery, prepareRecovery } from '../../../control/tenants/recovery.ts';
 import { dismissSurvivors } from '../../../control/tenants/survivors.ts';
 import { operator } from '../../../group/credentials.ts';
@@ -69,7 +70,7 @@ export async function rebuildGroup(
     throw new Unfinished(`member ${silent.place} does not respond, and may be the newest`);
   const { record } = source;
   const missed =
-    record && !record.replacement && compare(record, { status, newest }) === 'closure'
+    record && !record.replacement && compare(asIfCreated(record), { status, newest }) === 'closure'
       ? unavailable(
           `the registry has lost its deletion; ${newest ? 'delete it again, and undelete it if you need it' : 'purge it again'}`,
         )
