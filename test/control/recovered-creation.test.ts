@@ -144,3 +144,20 @@ scenario('--force-new-cluster recovers the successor', cluster, async (run) => {
   const { json, route } = await run.send('GET', key, undefined, { site });
   expect([json.value, route.last]).toEqual(['11', id]);
 });
+
+scenario(
+  'a clone whose members hang is deleted within a short timeout',
+  cloudflare,
+  async (run) => {
+    const { fleet, ledger } = run;
+    await loseChange(run, creations.creation, () => run.ok('PUT', key, 7));
+    await run.ok('DELETE', `${path}?purge=1`);
+    await run.create('source', {});
+    const cloning = run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
+    while (!ledger.current('acme').record) await fleet.sleep(1);
+    const id = ledger.current('acme').record?.tenant.id;
+    fleet.blocks.add({ how: 'drop', affects: (group) => group === id });
+    await cloning;
+    expect(await run.ok('DELETE', `${path}?timeout=3s`)).toMatchObject({ state: 'purging' });
+  },
+);

@@ -4,6 +4,7 @@
  * See docs/decisions/names.md#terms for the terms successor and fence.
  */
 
+import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { replacedBy } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
@@ -14,6 +15,8 @@ import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
 import { swap } from './replace.ts';
 import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
+
+const unfinishedCheckMs = 2_000;
 
 /**
  * Returns the ID of the pending replacement's successor if that has been opened, which the old group may not
@@ -69,7 +72,7 @@ export async function hasLostDeletion(context: ControlContext, record: TenantRec
 }
 
 export const lostDeletionReason = (name: string) =>
-  `the registry has lost the deletion of ${name}; delete it again, and undelete it if you need it`;
+  `the registry has lost the deletion of ${name}; purge it again if it was purged, or else delete it again, and undelete it if you need it`;
 
 /** The record after the end of its creation, which a recovered registry may have lost. Any other record is unchanged. */
 export function asIfCreated(record: TenantRecord): TenantRecord {
@@ -95,7 +98,10 @@ export async function recordMissedCreation(context: ControlContext, record: Tena
  * they are often the reason for that step. Throws Conflict if the tenant turns out to have been finished.
  */
 export async function checkStillUnfinished(context: ControlContext, record: TenantRecord) {
-  await recordMissedCreation(context, record).catch((error) => {
-    if (!(error instanceof Unfinished)) throw error;
+  if (asIfCreated(record) === record) return;
+  // Status queries ignore the deadline, and most of the time must remain for the step.
+  const limitMs = Math.min(unfinishedCheckMs, remainingMs(context.deadline) / 3);
+  await withTimeout(limitMs, () => recordMissedCreation(context, record)).catch((error) => {
+    if (!(error instanceof Unfinished || error instanceof TimeIsUp)) throw error;
   });
 }
