@@ -78,6 +78,36 @@ async function loseChange<T>(run: Operator, creation: Creation, change: () => Pr
   return result;
 }
 
+/** Like `loseChange`, but returns right after the recovery. The registry's lost members and one of the tenant's hang. */
+async function loseChangeWhileMembersHang<T>(
+  run: Operator,
+  creation: Creation,
+  change: () => Promise<T>,
+) {
+  const { fleet, ledger } = run;
+  const { place, groupId } = await createWithLaggingFollower(run, creation);
+  const { id } = await run.ok('GET', path);
+  const result = await change();
+  const registry = fleet.group('_system');
+  const lost = membersOf(registry).flatMap((member) =>
+    member.place === place ? [] : member.place,
+  );
+  for (const slot of lost) registry.wipe(slot);
+  const follower = membersOf(fleet.group(id)).findLast(({ role }) => role !== 'leader');
+  const hangs = (group: string, slot: number | null) =>
+    group === '_system'
+      ? lost.some((each) => each === slot)
+      : group === id && slot === follower?.place;
+  fleet.blocks.clear();
+  fleet.blocks.add({
+    how: 'drop',
+    affects: (group, ...ends) => ends.some(({ slot }) => hangs(group, slot)),
+  });
+  await run.insist('POST', '/t/_system/v1/recover', { place, group: groupId });
+  expect(ledger.current('acme').record?.tenant.state).toBe('creating');
+  return result;
+}
+
 async function failures(run: Operator): Promise<string[]> {
   const { items } = await run.ok('GET', '/admin/jobs?failing=1');
   return items.map(({ error }: { error: string }) => error);
@@ -145,19 +175,48 @@ scenario('--force-new-cluster recovers the successor', cluster, async (run) => {
   expect([json.value, route.last]).toEqual(['11', id]);
 });
 
-scenario(
-  'a clone whose members hang is deleted within a short timeout',
-  cloudflare,
-  async (run) => {
-    const { fleet, ledger } = run;
-    await loseChange(run, creations.creation, () => run.ok('PUT', key, 7));
-    await run.ok('DELETE', `${path}?purge=1`);
-    await run.create('source', {});
-    const cloning = run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
-    while (!ledger.current('acme').record) await fleet.sleep(1);
-    const id = ledger.current('acme').record?.tenant.id;
-    fleet.blocks.add({ how: 'drop', affects: (group) => group === id });
-    await cloning;
-    expect(await run.ok('DELETE', `${path}?timeout=3s`)).toMatchObject({ state: 'purging' });
+describe.for(['clone', 'creation while a node is down'] as const)(
+  'while a minority hangs after a lost %s',
+  (kind) => {
+    const creation = creations[kind];
+
+    for (const timeout of ['3s', '30s'])
+      scenario(`a deletion with ${timeout} keeps the data`, creation.setup, async (run) => {
+        const { id } = await loseChangeWhileMembersHang(run, creation, async () => {
+          await run.insist('PUT', key, 7);
+          return run.ok('DELETE', path);
+        });
+        const { json } = await run.send('DELETE', `${path}?timeout=${timeout}`);
+        expect(json.state).not.toBe('purging');
+        run.fleet.blocks.clear();
+        await run.fleet.sleep(5 * minute);
+        // The first request may have run out of time.
+        await run.send('DELETE', path);
+        await run.ok('POST', `${path}/undelete`, { id });
+        await run.fleet.sleep(minute);
+        expect((await run.insist('GET', key)).json.value).toBe('7');
+      });
+
+    scenario('the job records a replacement', creation.setup, async (run) => {
+      const { id } = await loseChangeWhileMembersHang(run, creation, async () => {
+        await run.insist('PUT', key, 7);
+        return run.ok('POST', `${path}/replace`, {});
+      });
+      await run.fleet.sleep(30 * minute);
+      expect(await run.ok('GET', path)).toMatchObject({ state: 'active', id });
+    });
   },
 );
+
+scenario('an unfinished clone is deleted although its members hang', cloudflare, async (run) => {
+  const { fleet, ledger } = run;
+  await loseChange(run, creations.creation, () => run.ok('PUT', key, 7));
+  await run.ok('DELETE', `${path}?purge=1`);
+  await run.create('source', {});
+  const cloning = run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
+  while (!ledger.current('acme').record) await fleet.sleep(1);
+  const id = ledger.current('acme').record?.tenant.id;
+  fleet.blocks.add({ how: 'drop', affects: (group) => group === id });
+  await cloning;
+  expect(await run.ok('DELETE', path)).toMatchObject({ state: 'purging' });
+});

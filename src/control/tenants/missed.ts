@@ -4,7 +4,6 @@
  * See docs/decisions/names.md#terms for the terms successor and fence.
  */
 
-import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { replacedBy } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
@@ -15,8 +14,6 @@ import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
 import { swap } from './replace.ts';
 import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
-
-const unfinishedCheckMs = 2_000;
 
 /**
  * Returns the ID of the pending replacement's successor if that has been opened, which the old group may not
@@ -72,7 +69,7 @@ export async function hasLostDeletion(context: ControlContext, record: TenantRec
 }
 
 export const lostDeletionReason = (name: string) =>
-  `the registry has lost the deletion of ${name}; purge it again if it was purged, or else delete it again, and undelete it if you need it`;
+  `the registry has lost the deletion of ${name}; if it was purged, purge it again. Otherwise delete it again, then undelete it if you need it`;
 
 /** The record after the end of its creation, which a recovered registry may have lost. Any other record is unchanged. */
 export function asIfCreated(record: TenantRecord): TenantRecord {
@@ -96,12 +93,11 @@ export async function recordMissedCreation(context: ControlContext, record: Tena
 /**
  * Call this before a step that may discard an unfinished tenant. Members that do not respond are no obstacle, because
  * they are often the reason for that step. Throws Conflict if the tenant turns out to have been finished.
+ *
+ * This must not be cut short to meet a deadline: one hanging member delays the response of a healthy majority.
  */
 export async function checkStillUnfinished(context: ControlContext, record: TenantRecord) {
-  if (asIfCreated(record) === record) return;
-  // Status queries ignore the deadline, and most of the time must remain for the step.
-  const limitMs = Math.min(unfinishedCheckMs, remainingMs(context.deadline) / 3);
-  await withTimeout(limitMs, () => recordMissedCreation(context, record)).catch((error) => {
-    if (!(error instanceof Unfinished || error instanceof TimeIsUp)) throw error;
+  await recordMissedCreation(context, record).catch((error) => {
+    if (!(error instanceof Unfinished)) throw error;
   });
 }
