@@ -120,6 +120,22 @@ scenario('a creation that nothing has followed is finished again', cloudflare, a
   expect(await failures(run)).toEqual([]);
 });
 
+for (const OPEN_TENANTS of ['true', 'false'])
+  scenario(
+    `a finished clone keeps its record without its source, with OPEN_TENANTS=${OPEN_TENANTS}`,
+    { ...cloudflare, vars: { ...cloudflare.vars, OPEN_TENANTS } },
+    async (run) => {
+      await loseChange(run, creations.clone, async () => {
+        await run.insist('PUT', key, 7);
+        await run.ok('DELETE', '/admin/tenants/source?purge=1');
+      });
+      expect(await run.ok('GET', path)).toMatchObject({ state: 'active', size: 3 });
+      expect((await run.ok('GET', key)).value).toBe('7');
+      // The registry has lost the source's purge too.
+      expect(await failures(run)).toEqual([expect.stringContaining('lost the deletion of source')]);
+    },
+  );
+
 describe.for(Object.entries(creations))('after a lost %s', ([, creation]) => {
   // A replaced tenant is purged at once if it is empty.
   for (const when of ['before', 'after'])
@@ -196,6 +212,17 @@ describe.for(['clone', 'creation while a node is down'] as const)(
         await run.fleet.sleep(minute);
         expect((await run.insist('GET', key)).json.value).toBe('7');
       });
+
+    scenario('a first deletion keeps the data', creation.setup, async (run) => {
+      await loseChangeWhileMembersHang(run, creation, () => run.insist('PUT', key, 7));
+      const { id, state } = await run.ok('DELETE', path);
+      expect(state).toBe('deleted');
+      run.fleet.blocks.clear();
+      await run.fleet.sleep(5 * minute);
+      await run.ok('POST', `${path}/undelete`, { id });
+      await run.fleet.sleep(minute);
+      expect((await run.insist('GET', key)).json.value).toBe('7');
+    });
 
     scenario('the job records a replacement', creation.setup, async (run) => {
       const { id } = await loseChangeWhileMembersHang(run, creation, async () => {

@@ -242,6 +242,11 @@ export function servingState(
   return state === 'creating' && record.isBeingAdopted ? 'active' : state;
 }
 
+/** Whether this is an unfinished clone, or a group whose founders may never have started. Its data is not kept. */
+export function isPartial({ tenant, copy, founders }: TenantRecord): boolean {
+  return copy !== undefined || (founders !== undefined && tenant.state === 'creating');
+}
+
 /** Whether clients have been able to use the tenant. */
 export function hasServed(record: Pick<TenantRecord, 'tenant' | 'stateBefore' | 'isBeingAdopted'>) {
   return (record.stateBefore ?? servingState(record)) !== 'creating' && !isReserved(record.tenant);

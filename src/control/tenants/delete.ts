@@ -20,6 +20,7 @@ import {
 import { readAnyRecord } from '../rows/implicit.ts';
 import {
   deletedKey,
+  isPartial,
   parseRecord,
   retiredKey,
   type Tenant,
@@ -78,12 +79,10 @@ export async function deleteTenant(
       return { tenant: { ...record.tenant, state: 'purging' }, isFinished: true } as const;
     }
     await checkStillUnfinished(context, record);
-    // An unfinished clone is purged at once, and so is a group that may never have started.
-    const isPartial = record.copy || (record.founders && record.tenant.state === 'creating');
     return releaseName(
       context,
       record,
-      purge || isPartial ? 0 : configOf(context.env).keepDeletedDays,
+      purge || isPartial(record) ? 0 : configOf(context.env).keepDeletedDays,
     );
   });
   if ('isFinished' in deleted) return deleted;

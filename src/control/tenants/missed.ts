@@ -1,5 +1,5 @@
 /**
- * Deletions and replacements that the groups have committed, but a recovered registry has lost.
+ * Creations, deletions and replacements that the groups have committed, but a recovered registry has lost.
  *
  * See docs/decisions/names.md#terms for the terms successor and fence.
  */
@@ -8,7 +8,7 @@ import { replacedBy } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
-import { deletedKey, type TenantRecord } from '../rows/record.ts';
+import { deletedKey, isPartial, type TenantRecord } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
@@ -80,13 +80,21 @@ export function asIfCreated(record: TenantRecord): TenantRecord {
 }
 
 /**
- * Activates a `creating` record whose group has been closed since, so that the lost closure is handled like any other.
- * Throws Conflict after doing so, and Unfinished if it cannot tell.
+ * Activates a `creating` record whose group shows that the creation was finished. A closure that the registry has lost
+ * too is then handled like any other. Throws Conflict after doing so, and Unfinished if it cannot tell.
  */
 export async function recordMissedCreation(context: ControlContext, record: TenantRecord) {
   const created = asIfCreated(record);
-  if (created === record || (await lostChangeOf(context, created)) !== 'closure') return;
-  await writeRecord(context, record, created);
+  if (created === record) return;
+  const copies = await copiesAfterRecovery(context, record.tenant.id);
+  if (copies === null) return;
+  if (compare(created, copies) === 'closure') {
+    await writeRecord(context, record, created);
+  } else if (isPartial(record) && compare(record, copies) === 'opening') {
+    // A group gets its settings only once it has its data. A clone may still have only one member then.
+    const isResizing = record.copy ? record.tenant.size > 1 : record.isResizing;
+    await writeRecord(context, record, { ...created, isResizing });
+  } else return;
   throw new RegistryConflict();
 }
 
@@ -94,7 +102,7 @@ export async function recordMissedCreation(context: ControlContext, record: Tena
  * Call this before a step that may discard an unfinished tenant. Members that do not respond are no obstacle, because
  * they are often the reason for that step. Throws Conflict if the tenant turns out to have been finished.
  *
- * This must not be cut short to meet a deadline: one hanging member delays the response of a healthy majority.
+ * Do not add a time limit: a status query waits 2 seconds for a hanging member, even if a majority has responded.
  */
 export async function checkStillUnfinished(context: ControlContext, record: TenantRecord) {
   await recordMissedCreation(context, record).catch((error) => {

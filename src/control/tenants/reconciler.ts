@@ -7,7 +7,7 @@ import { Paused, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { nextPollMs } from '../members/loop.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
-import { deletedKey, parseRecord, type TenantRecord } from '../rows/record.ts';
+import { deletedKey, isPartial, parseRecord, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
 import { checkStillUnfinished, hasLostDeletion } from './missed.ts';
@@ -79,7 +79,7 @@ async function runStep(context: ControlContext, record: TenantRecord): Promise<u
     case 'deleted':
       return maintainDeleted(context, record);
     case 'creating':
-      if (record.copy || record.founders) await checkStillUnfinished(context, record);
+      if (isPartial(record)) await checkStillUnfinished(context, record);
       return finishCreation(context, record);
     default:
       return finishChange(context, record);
