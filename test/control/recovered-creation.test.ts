@@ -136,6 +136,15 @@ for (const OPEN_TENANTS of ['true', 'false'])
     },
   );
 
+scenario('a finished clone with one member stays suspended', cloudflare, async (run) => {
+  const prepare = (run: Operator) => run.create('source', { size: 1 });
+  await loseChange(run, { ...creations.clone, prepare }, () =>
+    run.ok('PATCH', path, { state: 'suspended' }),
+  );
+  expect((await run.send('GET', key)).status).toBe(403);
+  expect(await failures(run)).toEqual([]);
+});
+
 describe.for(Object.entries(creations))('after a lost %s', ([, creation]) => {
   // A replaced tenant is purged at once if it is empty.
   for (const when of ['before', 'after'])

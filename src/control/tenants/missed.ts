@@ -8,7 +8,7 @@ import { replacedBy } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
-import { deletedKey, isPartial, type TenantRecord } from '../rows/record.ts';
+import { deletedKey, hasReadSettings, isPartial, type TenantRecord } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
@@ -88,14 +88,27 @@ export async function recordMissedCreation(context: ControlContext, record: Tena
   if (created === record) return;
   const copies = await copiesAfterRecovery(context, record.tenant.id);
   if (copies === null) return;
-  if (compare(created, copies) === 'closure') {
-    await writeRecord(context, record, created);
-  } else if (isPartial(record) && compare(record, copies) === 'opening') {
-    // A group gets its settings only once it has its data. A clone may still have only one member then.
-    const isResizing = record.copy ? record.tenant.size > 1 : record.isResizing;
-    await writeRecord(context, record, { ...created, isResizing });
-  } else return;
+  const isClosed = compare(created, copies) === 'closure';
+  // A group gets its settings only once it has its data.
+  if (!isClosed && !(isPartial(record) && compare(record, copies) === 'opening')) return;
+  await writeRecord(context, record, isClosed ? created : asIfServing(record, copies));
   throw new RegistryConflict();
+}
+
+/**
+ * The record of a finished creation whose group is open. It keeps its job only if work may be left, because the job
+ * would overwrite settings that the registry has lost too.
+ */
+function asIfServing(record: TenantRecord, { newest }: Copies): TenantRecord {
+  const created = asIfCreated(record);
+  const tenant = {
+    ...created.tenant,
+    revision: newest?.settingsRevision ?? record.tenant.revision,
+  };
+  // A clone begins with one member.
+  const isResizing = record.copy ? tenant.size > 1 : record.isResizing;
+  if (isResizing || hasReadSettings(tenant)) return { ...created, tenant, isResizing };
+  return { ...created, tenant, due: null, founders: undefined };
 }
 
 /**
