@@ -136,13 +136,49 @@ for (const OPEN_TENANTS of ['true', 'false'])
     },
   );
 
-scenario('a finished clone with one member stays suspended', cloudflare, async (run) => {
-  const prepare = (run: Operator) => run.create('source', { size: 1 });
-  await loseChange(run, { ...creations.clone, prepare }, () =>
-    run.ok('PATCH', path, { state: 'suspended' }),
+const cloneOf = (spec: object): Creation => ({
+  ...creations.clone,
+  prepare: (run) => run.create('source', spec),
+});
+
+describe.for(
+  Object.entries({
+    'clone with one member': cloneOf({ size: 1 }),
+    'clone with local reads': cloneOf({ size: 1, local_reads: true }),
+    'clone with three members': creations.clone,
+    'clone on a cluster': { ...creations.clone, setup: cluster },
+    'creation while a node is down': creations['creation while a node is down'],
+  }),
+)('a finished %s', ([, creation]) => {
+  scenario('stays suspended until it is resumed', creation.setup, async (run) => {
+    await loseChange(run, creation, async () => {
+      await run.insist('PUT', key, 7);
+      return run.ok('PATCH', path, { state: 'suspended' });
+    });
+    expect((await run.send('GET', key)).status).toBe(403);
+    expect(await run.ok('GET', path)).toMatchObject({ state: 'suspended' });
+    expect(run.ledger.current('acme').record?.due).toBeNull();
+    expect(await failures(run)).toEqual([]);
+    await run.ok('PATCH', path, { state: 'active' });
+    await run.fleet.sleep(minute);
+    expect((await run.insist('GET', key)).json.value).toBe('7');
+  });
+});
+
+scenario('a finished clone with one member keeps a newer quota', cloudflare, async (run) => {
+  await loseChange(run, cloneOf({ size: 1 }), () =>
+    run.ok('PATCH', path, { quota_bytes: 9_000_000 }),
   );
-  expect((await run.send('GET', key)).status).toBe(403);
-  expect(await failures(run)).toEqual([]);
+  expect((await run.ok('GET', '/t/acme/v1/overview')).storage.quota_bytes).toBe(9_000_000);
+});
+
+scenario('a repeated request keeps the record of a finished clone', cloudflare, async (run) => {
+  await loseChangeWhileMembersHang(run, creations.clone, () => run.insist('PUT', key, 7));
+  await run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
+  run.fleet.blocks.clear();
+  await run.fleet.sleep(30 * minute);
+  expect(await run.ok('GET', path)).toMatchObject({ state: 'active' });
+  expect((await run.insist('GET', key)).json.value).toBe('7');
 });
 
 describe.for(Object.entries(creations))('after a lost %s', ([, creation]) => {

@@ -7,6 +7,7 @@ import {
   systemTenant,
   type TenantId,
   withHistory,
+  withMetrics,
 } from '../../common/protocol/member.ts';
 import {
   currentMembers,
@@ -34,7 +35,7 @@ export async function copiesAfterRecovery(
   if ((await readPage(context, deletedKey(id), '', 1)).revision < skippedRevisions) return null;
   const registry = newestOf(await groupStatus(env, systemTenant));
   if (registry && !registry.givenUp) return null;
-  const status = await groupStatus(env, id, { [withHistory]: '1' });
+  const status = await groupStatus(env, id, { [withHistory]: '1', [withMetrics]: '1' });
   const copies = currentMembers(status.members);
   const silent = status.members.filter(
     (slot) =>

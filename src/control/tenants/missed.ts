@@ -8,7 +8,13 @@ import { replacedBy } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
-import { deletedKey, hasReadSettings, isPartial, type TenantRecord } from '../rows/record.ts';
+import {
+  deletedKey,
+  hasReadSettings,
+  isPartial,
+  type Tenant,
+  type TenantRecord,
+} from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
@@ -96,13 +102,14 @@ export async function recordMissedCreation(context: ControlContext, record: Tena
 }
 
 /**
- * The record of a finished creation whose group is open. It keeps its job only if work may be left, because the job
- * would overwrite settings that the registry has lost too.
+ * The record of a finished creation whose group is open or suspended. It keeps its job only if work may be left,
+ * because the job would overwrite other settings that the registry has lost too.
  */
 function asIfServing(record: TenantRecord, { newest }: Copies): TenantRecord {
   const created = asIfCreated(record);
-  const tenant = {
+  const tenant: Tenant = {
     ...created.tenant,
+    state: newest?.metrics?.isSuspended ? 'suspended' : 'active',
     revision: newest?.settingsRevision ?? record.tenant.revision,
   };
   // A clone begins with one member.
