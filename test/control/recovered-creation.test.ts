@@ -172,13 +172,31 @@ scenario('a finished clone with one member keeps a newer quota', cloudflare, asy
   expect((await run.ok('GET', '/t/acme/v1/overview')).storage.quota_bytes).toBe(9_000_000);
 });
 
-scenario('a repeated request keeps the record of a finished clone', cloudflare, async (run) => {
-  await loseChangeWhileMembersHang(run, creations.clone, () => run.insist('PUT', key, 7));
-  await run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
-  run.fleet.blocks.clear();
-  await run.fleet.sleep(30 * minute);
-  expect(await run.ok('GET', path)).toMatchObject({ state: 'active' });
-  expect((await run.insist('GET', key)).json.value).toBe('7');
+scenario('a repeated request finishes a clone long after a recovery', cloudflare, async (run) => {
+  const { fleet, ledger } = run;
+  await run.create('source', {});
+  await fleet.sleep(minute);
+  const registry = fleet.group('_system');
+  const members = membersOf(registry);
+  const [survivor, ...lost] = members;
+  const recovery = { place: survivor?.place, group: survivor?.groupId };
+  for (const member of lost) registry.wipe(member.place);
+  await run.insist('POST', '/t/_system/v1/recover', recovery);
+  await run.insist('PUT', '/t/_system/v1/members', { voters: members.map((each) => each.place) });
+  await fleet.sleep(30 * minute);
+
+  const clone = () => run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
+  const first = clone();
+  while (!ledger.current('acme').record?.copy?.isWhole) await fleet.sleep(1);
+  while (!membersOf(fleet.group('acme')).some(({ role }) => role === 'leader'))
+    await fleet.sleep(1);
+  await fleet.sleep(3);
+  // The group gets its settings, but the record is not activated.
+  fleet.blocks.add({ how: 'refuse', affects: (group) => group === '_system' });
+  expect((await first).status).toBe(202);
+  fleet.blocks.clear();
+  await fleet.sleep(3000);
+  expect((await clone()).status).toBe(201);
 });
 
 describe.for(Object.entries(creations))('after a lost %s', ([, creation]) => {

@@ -14,7 +14,6 @@ import { checkNewName, insertRecord, tenantForFreeName } from './create.ts';
 import { currentRecord } from './current.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { findOutage, namesOf } from './founders.ts';
-import { checkStillUnfinished } from './missed.ts';
 import { concludeInOutage, prepareInOutage, withMissingMembers } from './outage.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
 import { closePredecessors } from './take-name.ts';
@@ -43,10 +42,8 @@ export async function cloneTenant(
   const { record, outage, isRetired } = await retryOnConflict(async () => {
     const existing = await readRecord(context, tenantKey(as));
     // An earlier attempt of this request has started the copy.
-    if (existing?.copy?.from === source.id && existing.copy.revision === revision) {
-      await checkStillUnfinished(context, existing);
+    if (existing?.copy?.from === source.id && existing.copy.revision === revision)
       return { record: existing, outage: null, isRetired: true };
-    }
     if (existing !== null)
       throw new TenantError(
         'exists',
