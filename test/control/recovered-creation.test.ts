@@ -21,6 +21,12 @@ interface Creation {
   send(run: Operator): Promise<unknown>;
 }
 
+const cloneOf = (spec: object): Creation => ({
+  setup: cloudflare,
+  prepare: (run) => run.create('source', spec),
+  send: (run) => run.ok('POST', '/admin/tenants/source/clone', { as: 'acme' }),
+});
+
 const creations = {
   creation: { setup: cloudflare, send: (run) => run.ok('PUT', path, {}) },
   adoption: {
@@ -28,11 +34,7 @@ const creations = {
     prepare: (run) => run.create('acme'),
     send: (run) => run.ok('PUT', path, { adopt: true }),
   },
-  clone: {
-    setup: cloudflare,
-    prepare: (run) => run.create('source', {}),
-    send: (run) => run.ok('POST', '/admin/tenants/source/clone', { as: 'acme' }),
-  },
+  clone: cloneOf({}),
   'creation while a node is down': {
     setup: cluster,
     prepare: (run) => run.fleet.sleep(minute).then(() => run.stop(3)),
@@ -61,18 +63,26 @@ async function createWithLaggingFollower(run: Operator, { prepare, send }: Creat
   return follower;
 }
 
+/** Wipes the registry's other members, recovers it from this one, and adds them again. */
+async function recoverRegistry(
+  run: Operator,
+  { place, groupId }: ReturnType<typeof membersOf>[number],
+) {
+  const registry = run.fleet.group('_system');
+  const voters = membersOf(registry).map((member) => member.place);
+  for (const slot of voters) if (slot !== place) registry.wipe(slot);
+  run.fleet.blocks.clear();
+  await run.insist('POST', '/t/_system/v1/recover', { place, group: groupId });
+  await run.insist('PUT', '/t/_system/v1/members', { voters });
+}
+
 /** The registry loses the end of the creation, and whatever `change` does afterwards. */
 async function loseChange<T>(run: Operator, creation: Creation, change: () => Promise<T>) {
   const { fleet, ledger } = run;
-  const { place, groupId } = await createWithLaggingFollower(run, creation);
+  const follower = await createWithLaggingFollower(run, creation);
   const result = await change();
   const statesBefore = ledger.statesOf('acme').length;
-  const registry = fleet.group('_system');
-  const voters = membersOf(registry).map((member) => member.place);
-  for (const slot of voters) if (slot !== place) registry.wipe(slot);
-  fleet.blocks.clear();
-  await run.insist('POST', '/t/_system/v1/recover', { place, group: groupId });
-  await run.insist('PUT', '/t/_system/v1/members', { voters });
+  await recoverRegistry(run, follower);
   expect(ledger.statesOf('acme')[statesBefore]?.record?.tenant.state).toBe('creating');
   await fleet.sleep(30 * minute);
   return result;
@@ -136,11 +146,6 @@ for (const OPEN_TENANTS of ['true', 'false'])
     },
   );
 
-const cloneOf = (spec: object): Creation => ({
-  ...creations.clone,
-  prepare: (run) => run.create('source', spec),
-});
-
 describe.for(
   Object.entries({
     'clone with one member': cloneOf({ size: 1 }),
@@ -176,13 +181,9 @@ scenario('a repeated request finishes a clone long after a recovery', cloudflare
   const { fleet, ledger } = run;
   await run.create('source', {});
   await fleet.sleep(minute);
-  const registry = fleet.group('_system');
-  const members = membersOf(registry);
-  const [survivor, ...lost] = members;
-  const recovery = { place: survivor?.place, group: survivor?.groupId };
-  for (const member of lost) registry.wipe(member.place);
-  await run.insist('POST', '/t/_system/v1/recover', recovery);
-  await run.insist('PUT', '/t/_system/v1/members', { voters: members.map((each) => each.place) });
+  const [survivor] = membersOf(fleet.group('_system'));
+  if (!survivor) throw new Error('the registry has no member');
+  await recoverRegistry(run, survivor);
   await fleet.sleep(30 * minute);
 
   const clone = () => run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
