@@ -7,7 +7,7 @@
  *
  * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
  * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0), 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1),
- * dc6c1eb (0.9.0), 7b5c3a5 (0.10.0) and 908609e (0.11.0).
+ * dc6c1eb (0.9.0), 7b5c3a5 (0.10.0), 908609e (0.11.0) and b486e2d4 (0.12.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
@@ -252,6 +252,14 @@ async function runTransactions(): Promise<Exchange[]> {
     await untilRules('bank', 19);
     // Unlike a transaction, this makes the members save their state, which packs the responses.
     await write('POST', '/t/bank/v3/auth/role/add', { name: 'teller' });
+  }
+  if (isAtLeast('0.12.0')) {
+    // A commit that compares the number of so many keys needs rules 20.
+    for (let n = 0; n < 130; n += 1) await write('PUT', `/t/bank/v1/kv/rows/${n}`, 1);
+    await db.transaction(async (tx) => {
+      tx.put('row-count', (await tx.list({ prefix: 'rows/' })).items.length);
+    });
+    await untilRules('bank', 20);
   }
   await record(200, 'GET', '/t/bank/v1/kv?prefix=');
   return commits;

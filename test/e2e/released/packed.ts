@@ -1,20 +1,18 @@
-/** Reads and writes the recordings in this directory. Names leave out the suffix of the compression. */
+/** Reads and writes recordings, by default those in this directory. Names leave out the suffix of the compression. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { brotliCompressSync, brotliDecompressSync, constants, gunzipSync } from 'node:zlib';
 
-const pathOf = (name: string) => join(import.meta.dirname, name);
-
 /** Most recordings before 0.6.0 use gzip. */
-export function readRecording(name: string): Buffer {
-  const path = pathOf(name);
+export function readRecording(name: string, directory = import.meta.dirname): Buffer {
+  const path = join(directory, name);
   return existsSync(`${path}.br`)
     ? brotliDecompressSync(readFileSync(`${path}.br`))
     : gunzipSync(readFileSync(`${path}.gz`));
 }
 
 /** The members' files are nearly equal, and only a window of 16 MiB spans several of them. */
-export function writeRecording(name: string, text: string): void {
+export function writeRecording(name: string, text: string, directory = import.meta.dirname): void {
   const params = { [constants.BROTLI_PARAM_LGWIN]: 24, [constants.BROTLI_PARAM_QUALITY]: 9 };
-  writeFileSync(pathOf(`${name}.br`), brotliCompressSync(text, { params }));
+  writeFileSync(join(directory, `${name}.br`), brotliCompressSync(text, { params }));
 }
