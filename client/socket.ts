@@ -51,7 +51,7 @@ export interface SharedSocket {
   readonly watches: Map<SocketMessage['id'], (message: SocketMessage | null, size: number) => void>;
 }
 
-/** Throws if WebSockets are blocked, or if the service is too old to report its progress. */
+/** Throws if WebSockets are blocked. */
 export async function openSocket(calls: Calls, token?: string): Promise<SharedSocket> {
   const url = () => `${calls.base.replace('http', 'ws')}/v1/watch`;
   if (!token) return shareSocket(new WebSocket(url(), protocol));
@@ -108,7 +108,7 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
     socket.onclose = close;
     socket.onmessage = ({ data }) => {
       const message = parse(data) as SocketMessage | undefined;
-      // Older versions of the service reject the progress request.
+      // An error without a watch's ID concerns the whole socket.
       if (!message?.op || (message.op === 'error' && !message.id)) return close();
       hasResponded = true;
       if (message.receipt) send({ op: 'ack', receipt: message.receipt });

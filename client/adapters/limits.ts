@@ -19,25 +19,16 @@ export interface Budget {
   readonly remaining: number;
   /** Milliseconds until the limit would admit the refused request, or 0 if it did not refuse. */
   readonly retryInMs: number;
+  /** Milliseconds until the whole budget is available again, or 0 if it is now. */
+  readonly resetsInMs: number;
 }
 
-/** `remaining` is the lowest of all limits, and `retryInMs` the highest. */
+/** `remaining` is the lowest of all limits, and `retryInMs` and `resetsInMs` are the highest. */
 export interface Decision<Name extends string = string> extends Budget {
   readonly allowed: boolean;
   readonly limits: Readonly<Record<Name, Budget>>;
   /** The failure, if `onOutage` made the decision. */
   readonly error: QuorateError | null;
-}
-
-/** Not part of `Budget` and `Decision`, so that code which creates them still compiles. */
-export interface TimedBudget extends Budget {
-  /** Milliseconds until the whole budget is available again, or 0 if it is now. */
-  readonly resetsInMs: number;
-}
-
-/** `resetsInMs` is the highest of all limits. */
-export interface TimedDecision<Name extends string = string> extends Decision<Name>, TimedBudget {
-  readonly limits: Readonly<Record<Name, TimedBudget>>;
 }
 
 export interface Demand {
@@ -58,7 +49,7 @@ export interface Step {
   /** Numbers to write along with the operation. */
   readonly stamps?: readonly Put[];
   /** `counter` is the operation's result. For a put that did not run, its value is 0. */
-  budget(counter: Pick<Counter, 'value' | 'exceeded' | 'resetsInMs'>): TimedBudget;
+  budget(counter: Pick<Counter, 'value' | 'exceeded' | 'resetsInMs'>): Budget;
   /** The key gets this TTL again once half of it has passed. */
   readonly keepMs?: number;
   /** A higher value comes from a wrong clock, so its key is left to expire. */

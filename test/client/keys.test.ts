@@ -81,17 +81,6 @@ test('every field that an item prints can be read', async () => {
   expect((await db.get('b'))?.value).toEqual(Uint8Array.of(0xff));
 });
 
-test('a program written for 0.2.0 can still assign to item.value, and handle every result', async () => {
-  const { db } = inProcess();
-  await db.put('a', '[1]');
-  const item = await db.get('a');
-  expect(Object.assign(item ?? {}, { value: item?.json() }).value).toEqual([1]);
-  const { results } = await db.txn({ then: [{ type: 'get', key: 'a' }] });
-  expectTypeOf(results.map(({ type }) => type)).toEqualTypeOf<
-    ('get' | 'list' | 'put' | 'delete')[]
-  >();
-});
-
 test('a schema validates and types get and put', async () => {
   const { db } = inProcess();
   const schema = v.object({

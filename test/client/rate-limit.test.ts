@@ -5,7 +5,6 @@ import { quorateStore } from '../../client/entries/hono-rate-limiter.ts';
 import {
   fixedWindow,
   type Limit,
-  type RateLimiter,
   rateLimiter,
   slidingWindow,
   tokenBucket,
@@ -262,12 +261,6 @@ test('a reset can name some of the limits', async () => {
   });
   for (const wrong of [{}, { usr: 'ann' }, { user: undefined }, undefined])
     await expect(reset(wrong as never)).rejects.toThrow('must be a string');
-});
-
-test("a limiter with the released types' fields compiles", () => {
-  const budget = { remaining: 1, retryInMs: 0 };
-  const consume = async () => ({ ...budget, allowed: true, limits: { a: budget }, error: null });
-  expectTypeOf({ consume }).toExtend<RateLimiter<'a'>>();
 });
 
 test('a Worker does not compare its clock', async () => {

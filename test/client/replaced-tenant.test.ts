@@ -56,7 +56,7 @@ test('a former holder does not renew the next lock with its token', () =>
     await fleet.sleep(5_000);
     await expect(db.heldLock(old).renew()).rejects.toMatchObject({ code: 'lock-lost' });
     expect((await db.leases.list())[0]?.ttl).toBeLessThan(27);
-    // Version 0.7.0 ignores the preference.
+    // A gateway may drop the preference.
     const fetch = (url: string, init: RequestInit = {}) =>
       serve(url, { ...init, headers: { ...init.headers, prefer: '' } });
     const renewal = connect({ fetch }, { token: 'secret' }).heldLock(old).renew();

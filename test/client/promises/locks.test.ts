@@ -107,12 +107,10 @@ describe('an acquisition', () => {
     }));
 });
 
-describe.each(['this version', '0.5.0'])('with a server of %s, a waiter', (version) => {
+describe('a waiter', () => {
   const whileHeld = (run: (site: Site, holder: ManualLock) => Promise<void>) =>
     behindGateway(async (site) => {
-      const { direct, fail } = site;
-      if (version === '0.5.0')
-        fail(joins, problem(400, 'bad-request', { detail: 'lease: unknown' }));
+      const { direct } = site;
       await run(
         site,
         direct.heldLock(await direct.acquireLock('job', { ttl: '1h', owner: 'ann' })),
@@ -170,7 +168,7 @@ describe.each(['this version', '0.5.0'])('with a server of %s, a waiter', (versi
   test('gets a free lock without a wait, although a response is lost', () =>
     whileHeld(async ({ db, fail }, holder) => {
       await holder.release();
-      fail(version === '0.5.0' ? /^POST \/v1\/leases/ : joins, losesResponse, 1);
+      fail(joins, losesResponse, 1);
       await db.withLock('job', (lock) => lock.put('a', 1), { wait: '0s' });
       expect(await db.leases.list()).toEqual([]);
     }));

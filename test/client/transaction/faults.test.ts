@@ -244,17 +244,6 @@ virtual('reads whose response would be too large are split', async () => {
   expect([items.map((item) => item?.key ?? '').join(), sizes]).toEqual([',,,,e', [5, 2, 2, 1]]);
 });
 
-virtual('a server that returns no tenant ID gets only one request', async () => {
-  const old = client(async (_, send) =>
-    Response.json({ ...(await (await send()).json<object>()), tenant_id: undefined }),
-  );
-  await expect(old.transaction(payment())).rejects.toMatchObject({
-    code: 'server-too-old',
-    outcome: 'not-applied',
-  });
-  expect(await old.transaction((tx) => tx.get('paid'))).toBeNull();
-});
-
 virtual('a create takes an expired key for missing, and a replay for its own success', async () => {
   await db.put('code', 1, { ttl: '2100ms' });
   await untilOverdue('code');

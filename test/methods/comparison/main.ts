@@ -6,7 +6,6 @@ import { accepted } from './accepted.ts';
 import { Build, today } from './build.ts';
 import { baseOf, Comparison, type Pair, simplestFirst } from './comparison.ts';
 import { MethodTracker } from './methods.ts';
-import { compareOptions } from './options/compare.ts';
 import { programOf, programs } from './programs/index.ts';
 import { type Result, run } from './run.ts';
 import { conditionsOf, nameOf, parseScenario, type Scenario } from './scenario.ts';
@@ -19,10 +18,7 @@ const usage = `Usage: npm run test:releases -- [OPTION…]
   --only REGEXP        Run only the programs whose names match
   --percent N          Run only this share of the scenarios (default: 100)
   --seed N             Choose other scenarios with the same coverage (default: 1)
-  --replay SCENARIO    Print the requests and results of one scenario
-  --options            Compare only the handling of options. --release then takes 0.11.0 or later,
-                       or any commit, and --only selects calls
-  --wording            With --options, also report reworded messages`;
+  --replay SCENARIO    Print the requests and results of one scenario`;
 
 const text = (fallback: string) => ({ type: 'string', default: fallback }) as const;
 
@@ -35,8 +31,6 @@ function readOptions() {
       percent: text('100'),
       seed: text('1'),
       replay: text(''),
-      options: { type: 'boolean', default: false },
-      wording: { type: 'boolean', default: false },
       help: { type: 'boolean', short: 'h' },
     },
   });
@@ -86,7 +80,6 @@ async function* findingsIn(comparison: Comparison, pairs: Pair[], open: (pair: P
 
 /** Yields a description of each failure. */
 async function* check(options: ReturnType<typeof readOptions>): AsyncGenerator<string> {
-  if (options.options) return yield* compareOptions(options);
   const [release, candidate] = [new Build(options.release), new Build(options.candidate)];
   const comparison = new Comparison(release, candidate);
   const entries = accepted.filter(
@@ -117,8 +110,6 @@ async function* check(options: ReturnType<typeof readOptions>): AsyncGenerator<s
   if (chosen.length === 0) throw new Error(`no matching program runs on ${release.version}`);
   if (!options.only && !candidate.isRecorded)
     for (const method of await uncalledMethods(candidate)) yield `no program calls ${method}`;
-  if (!options.only && !candidate.isRecorded && release.has('0.11.0'))
-    yield* compareOptions(options);
   for (const entry of entries) {
     const pair = await comparison.compare(exampleOf(entry));
     if (!pair.symptoms.some((symptom) => entry.symptom.test(symptom)))

@@ -1,5 +1,4 @@
 /** The admin client. The final state of a program whose name starts with `admin` includes the tenants. */
-import type { ErasableTenants } from '../../../../client/entries/admin.ts';
 import { collect, group } from './tools.ts';
 
 const only = {
@@ -38,7 +37,7 @@ export const admin = {
     { only, since: '0.8.0' },
     {
       async 'admin-erase'({ admin }) {
-        const tenants = admin().tenants as ErasableTenants;
+        const { tenants } = admin();
         const { pending, remaining } = await tenants.erase({
           id: (await tenants.create('other')).id,
         });
