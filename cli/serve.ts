@@ -16,7 +16,7 @@ import { explainUnknownFlag } from './unsupported-flags.ts';
 interface Defaults {
   readonly worker: () => Promise<WorkerCode>;
   /**
-   * For `npm run serve`, whose URL flags keep the meaning they had in 0.1.0: once either is given,
+   * For `npm run serve`: once either URL flag is given,
    * gRPC is served only at --listen-client-urls, and HOST and PORT are the default HTTP-only URL.
    */
   readonly keepsHttpOnlyUrl?: boolean;

@@ -1,7 +1,6 @@
 /** The pages that `/docs` shows. docs/README.md decides their order and their groups. */
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { movedPages } from '../console/reference/moved-pages.ts';
 
 const root = join(import.meta.dirname, '..');
 
@@ -24,8 +23,6 @@ export function listedPages(index: string): ListedPage[] {
 interface DocsPage extends ListedPage {
   readonly title: string;
   readonly text: string;
-  /** Old names under which the router still serves the page's Markdown. */
-  readonly formerNames: readonly string[];
 }
 
 export function readDocsPages(): DocsPage[] {
@@ -34,10 +31,7 @@ export function readDocsPages(): DocsPage[] {
     const source = readFileSync(join(root, 'docs', page.directory, `${page.name}.md`), 'utf8');
     const text = withFlatLinks(source.replace(/^<!--.*-->\r?\n/gm, ''), page.directory, pages);
     const title = /^# (.+)$/m.exec(text)?.[1]?.replaceAll('`', '') ?? page.name;
-    const formerNames = Object.entries(movedPages)
-      .filter(([from, to]) => !from.includes('#') && to.split('#')[0] === page.name)
-      .map(([from]) => from);
-    return { ...page, title, text, formerNames };
+    return { ...page, title, text };
   });
 }
 

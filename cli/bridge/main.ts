@@ -1,5 +1,4 @@
-#!/usr/bin/env node
-/** The entry point of `npm run bridge` and `quorate-grpc`. See options.ts for the flags. */
+/** The entry point of `npm run bridge`. See options.ts for the flags. */
 import { runBridge } from './run.ts';
 
 await runBridge(process.argv.slice(2));

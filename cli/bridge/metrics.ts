@@ -91,7 +91,7 @@ export class Metrics {
   readonly refused = (reason: RefusalReason, client: string | undefined, why: string): void => {
     this.refusals.inc({ reason });
     if (!this.mayLog(why)) return;
-    console.error(`quorate-grpc: refused a connection from ${client ?? 'a client'}: ${why}`);
+    console.error(`quorate bridge: refused a connection from ${client ?? 'a client'}: ${why}`);
   };
 
   /** `rpc` is the name of an etcd RPC, `/{package}.{service}/{method}`. */

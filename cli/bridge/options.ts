@@ -1,4 +1,4 @@
-/** The command line of `quorate-grpc`. */
+/** The command line of `quorate bridge`. */
 import type { X509Certificate } from 'node:crypto';
 import { Command } from 'commander';
 import { durationMs } from '../../src/common/util/parse-time.ts';
@@ -19,7 +19,6 @@ import { targetTls } from './upstream/target-tls.ts';
 import type { Target } from './upstream/types.ts';
 
 export const usage = `Usage: quorate bridge [options]
-       quorate-grpc [options]
 
 Run a proxy that serves etcd's gRPC API and forwards each call to a Quorate service over HTTP.
 
@@ -27,7 +26,7 @@ Options:
   --target URL          URL of the service (default: http://127.0.0.1:2379); to fail over between
                         nodes, separate their URLs with commas or repeat the flag;
                         you can also set QUORATE_TARGET
-  --target-cacert FILE  CA certificate to verify the targets with (alias: --cacert)
+  --target-cacert FILE  CA certificate to verify the targets with
   --target-cert FILE    client certificate to present to the targets; requires --target-key
   --target-key FILE     private key of --target-cert
   --listen HOST:PORT    address to serve gRPC on (default: 127.0.0.1:2389); can be repeated;
@@ -112,7 +111,6 @@ export function readOptions(args: readonly string[], env: NodeJS.ProcessEnv): Op
 interface Flags extends TlsPolicyFlags {
   readonly target?: readonly string[];
   readonly targetCacert?: string;
-  readonly cacert?: string;
   readonly targetCert?: string;
   readonly targetKey?: string;
   readonly listen?: readonly string[];
@@ -135,7 +133,6 @@ interface Flags extends TlsPolicyFlags {
 
 const flagsWithValue = [
   'target-cacert',
-  'cacert',
   'target-cert',
   'target-key',
   'tenant',
@@ -184,7 +181,7 @@ function targetsOf(
   const urlOf = (text: string) => checked(() => originOf(source, text.trim(), defaultTarget));
   const urls = new Set(list.split(',').map(urlOf));
   const [url = '', ...otherUrls] = urls;
-  const { targetCacert: ca = values.cacert, targetCert: cert, targetKey: key } = values;
+  const { targetCacert: ca, targetCert: cert, targetKey: key } = values;
   if ((ca ?? cert ?? key) === undefined) return { url, otherUrls };
   if ((cert === undefined) !== (key === undefined))
     throw new BadOptions('--target-cert and --target-key must be used together');
@@ -285,6 +282,6 @@ function readFiles(cert: string, key: string, ca: string | undefined): TlsFiles 
 function certificateIn(option: string, path: string, pem: Buffer): X509Certificate | undefined {
   const [certificate] = certificatesIn(option, path, pem);
   const problem = certificate ? validityProblem(certificate) : null;
-  if (problem !== null) console.error(`quorate-grpc: ${option} ${path} ${problem}`);
+  if (problem !== null) console.error(`quorate bridge: ${option} ${path} ${problem}`);
   return certificate;
 }

@@ -1,4 +1,4 @@
-/** Implements `quorate-grpc` and `quorate bridge`, which run a bridge until a signal stops it. */
+/** Implements `quorate bridge`, which runs a bridge until a signal stops it. */
 import { trimEnvironment } from '../serving/environment.ts';
 import { surviveLostLog } from '../serving/lost-log.ts';
 import { stopRequest } from '../serving/stop-request.ts';
@@ -26,14 +26,14 @@ export async function runBridge(args: readonly string[]): Promise<never> {
     surviveLostLog();
     if (options.tls?.clientCertAuth && options.target.token === null)
       console.error(
-        'quorate-grpc: warning: --client-cert-auth identifies no user without --token, because the service accepts user names only from a bridge that has its API_TOKEN',
+        'quorate bridge: warning: --client-cert-auth identifies no user without --token, because the service accepts user names only from a bridge that has its API_TOKEN',
       );
     const stopRequested = stopRequest('bridge', 'npx');
     limitYoungGeneration();
     const bridge = await startBridge(options);
-    for (const url of bridge.urls) console.log(`quorate-grpc is listening on ${url}`);
+    for (const url of bridge.urls) console.log(`quorate bridge is listening on ${url}`);
     if (bridge.metricsPort !== null)
-      console.log(`quorate-grpc serves /metrics and /health on port ${bridge.metricsPort}`);
+      console.log(`quorate bridge serves /metrics and /health on port ${bridge.metricsPort}`);
     await stopRequested;
     await bridge.stop();
     process.exit(0);
@@ -45,5 +45,5 @@ export async function runBridge(args: readonly string[]): Promise<never> {
 
 function describeError(error: unknown): unknown {
   if (error instanceof BadOptions) return `${error.message}\n\n${usage}`;
-  return error instanceof CannotListen ? `quorate-grpc: ${error.message}` : error;
+  return error instanceof CannotListen ? `quorate bridge: ${error.message}` : error;
 }

@@ -83,7 +83,7 @@ export async function warnOfImplicitTenants(connection: Connection): Promise<voi
 export async function warnOfMoves(to: Endpoint, at?: string | number, prefix: Key = '') {
   const path = `/v1/moves?${[rangeQuery({ prefix }), queryOf({ at })].filter(Boolean).join('&')}`;
   const { moves = [] } = await requestJson<V1['moves']>(to, 'GET', path).catch((error) => {
-    // Version 0.5.0 lacks the route, and a token may not cover the keys.
+    // A token may not cover the keys, and the tenant may not exist.
     if (![401, 403, 404].includes(error.status))
       warn(`could not check for an unfinished move from Workers KV: ${error.message}`);
     return { moves: [] };

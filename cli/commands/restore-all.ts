@@ -227,7 +227,7 @@ export function reportChecked(backups: readonly Json[]): number {
   return backups[0]?.check === 'ok' && failed === 0 ? 0 : 4;
 }
 
-/** Fetches the status of backups. Returns null on any error, because version 0.1.0 has no such route. */
+/** Fetches the status of backups. Returns null on any error, because callers use it only for advice. */
 export const backupStatusOf = (connection: Connection) =>
   requestJson<Admin['backupStatus']>(
     adminEndpoint(connection),

@@ -18,7 +18,7 @@ import { binaryString } from '../../src/common/util/intervals.ts';
 import { changesPerRevisionMax, type EtcdSnapshot, type OnProgress, type Row } from './read.ts';
 import { recordKinds } from './schema.ts';
 
-/** The oldest snapshot format and rules that can hold the data, because version 0.1.0 cannot read the newer ones. */
+/** The oldest snapshot format and rules that can hold the data. */
 const versions = {
   usual: { format: 3, rulesVersion: 3 },
   repeatedKeys: { format: 5, rulesVersion: 15 },

@@ -18,7 +18,7 @@ import type { V1 } from '../../src/common/responses/v1.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { callsWith, type Login } from '../commands/connection.ts';
 import { adminEndpoint, adminTimeoutMs, requestJson } from '../commands/requests.ts';
-import { conflict, hasCode, refusal } from './errors.ts';
+import { conflict, hasCode } from './errors.ts';
 import type { User } from './source-options.ts';
 
 export type Request = NonNullable<MessageInitShape<typeof MigrationRequestSchema>['request']>;
@@ -140,23 +140,16 @@ export class Tenant implements Target {
       },
     );
     const body = { id, migration: { cluster_id: String(clusterId), source } };
-    const { replaced } = await this.admin<{ replaced: Replaced }>('POST', '/replace', body).catch(
-      (error) => {
-        if (!hasCode(error, 'not-found')) throw error;
-        throw refusal(
-          `this version of Quorate cannot replace ${this.name}; upgrade the server, or migrate into a new tenant`,
-        );
-      },
-    );
+    const { replaced } = await this.admin<{ replaced: Replaced }>('POST', '/replace', body);
     return replaced;
   }
 
-  /** Returns 'kept' if the command has no access to /admin, or the server is too old to delete `default`. */
+  /** Returns 'kept' if the command has no access to /admin. */
   async purge(): Promise<'deleted' | 'kept'> {
     let id: string;
     try {
       ({ id } = await this.admin<{ id: string }>('GET', '').catch((error) => {
-        if (!hasCode(error, 'tenant-not-found') || this.name === defaultTenant) throw error;
+        if (!hasCode(error, 'tenant-not-found')) throw error;
         // Only a tenant that the registry knows can be deleted.
         return this.admin<{ id: string }>('PUT', '', { adopt: true });
       }));

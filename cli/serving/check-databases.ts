@@ -97,7 +97,7 @@ function moveAside(dataDirectory: string, file: string): string {
 }
 
 /**
- * Versions up to 0.2.0, which may also run after a rollback, record only the tenants, not their
+ * A data directory of 0.2.0 or older records only the tenants, not their
  * slots. On a standalone server, slot 1 created every tenant. Each tenant is marked afterwards, so
  * that a slot's note stays deleted.
  */

@@ -28,12 +28,8 @@ const responseTimeoutMs = 15_000;
 const refreshTimeoutMs = 1_000;
 
 type JoinResponse = Required<
-  Pick<Cluster, 'id' | 'secret' | 'number' | 'version' | 'next' | 'ring'>
-> &
-  Pick<Cluster, 'nodes'> & {
-    /** Missing if the other node runs an older version. */
-    readonly token?: string;
-  };
+  Pick<Cluster, 'id' | 'secret' | 'token' | 'number' | 'version' | 'next' | 'ring' | 'nodes'>
+>;
 
 export async function joinExisting(
   options: NodeOptions,
@@ -47,7 +43,7 @@ export async function joinExisting(
     );
   const { name, secret = '' } = options;
   const save = (joined: JoinResponse, waitsFor: readonly string[]): Cluster => {
-    const { id, token = options.token, number, version, next, ring, nodes } = joined;
+    const { id, token, number, version, next, ring, nodes } = joined;
     const list = { number, version, next, ring, nodes };
     const cluster = { id, secret: joined.secret, token, self: name, waitsFor, ...list };
     createDirectory(dataDirectory);
@@ -127,7 +123,7 @@ async function requestToJoin(
       );
       if (response === null) continue;
       if (response.status === 200) return response.body as JoinResponse;
-      const { detail = 'it runs an older version' } = response.body as { detail?: string };
+      const { detail = `status ${response.status}` } = response.body as { detail?: string };
       if (response.status !== 503) throw new Error(`${node.url} rejected this node: ${detail}`);
       line = `Waiting for ${node.url}: ${detail}`;
     }

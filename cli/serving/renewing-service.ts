@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
 import { json, text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pingStatus, rotationPath } from '../../src/common/cluster/nodes.ts';
+import { rotationPath } from '../../src/common/cluster/nodes.ts';
 import { BadFile, type Certificates } from './certificates.ts';
 import { peersOf, post } from './peer-http.ts';
 import { isSameTls, Rotation, type RotationState, type WorkerdTls } from './rotation.ts';
@@ -168,8 +168,6 @@ async function probePeers({ dataDirectory, node }: ServiceSettings, tls: Certifi
         const signal = AbortSignal.timeout(probeTimeoutMs);
         const response = await post(url + rotationPath, {}, tls, signal, headers);
         const body = await text(response);
-        // An older node treats the request as a ping.
-        if (response.statusCode === pingStatus) return [name, {}];
         return [name, response.statusCode === 200 ? JSON.parse(body) : null];
       } catch {
         return [name, null];

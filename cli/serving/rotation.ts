@@ -16,7 +16,7 @@ export interface WorkerdTls {
   readonly client: Certificates | null;
 }
 
-/** The state that a node reports to its peers. Version 0.3.0 and earlier report no fields. */
+/** The state that a node reports to its peers. */
 export interface RotationState {
   readonly claimsTurn?: boolean;
   /** Its certificate is about to expire, and it may need its peers to trust a new CA first. */

@@ -3,7 +3,7 @@
  * page.
  */
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect } from 'preact/hooks';
 import { useShortcuts } from '../core/keyboard.ts';
 import { defaultTenant, hrefOf, navigate, route } from '../core/route.ts';
 import {
@@ -20,7 +20,7 @@ import { Logo } from '../shared/logo.tsx';
 import { onDemand } from '../shared/on-demand.tsx';
 import { useQuery, Waiting } from '../shared/query.tsx';
 import { SignIn } from '../sign-in.tsx';
-import { type BookPage, type Chapter, chaptersOf } from './book.ts';
+import { type BookPage, chaptersOf } from './book.ts';
 import { ChapterPage } from './chapter.tsx';
 import { readDescription } from './document.ts';
 import { routeTo, Sidebar } from './sidebar.tsx';
@@ -30,17 +30,6 @@ const CallPage = onDemand(async () => (await import('./call.tsx')).CallPage);
 
 const loadManual = async (signal: AbortSignal) =>
   chaptersOf(await fetchJson<BookPage[]>(`${root}/docs/book.json`, { signal }));
-
-/**
- * Returns whether the link has moved. The table of redirects is large, so only a link to an unknown
- * section loads it.
- */
-async function followRedirect(): Promise<boolean> {
-  const { redirectOf } = await import('./moved-pages.ts');
-  const redirect = redirectOf(route.value);
-  if (redirect) navigate(redirect, 'replace');
-  return redirect !== null;
-}
 
 export function Reference(): JSX.Element {
   const { data, fault } = useQuery(readDescription, []);
@@ -59,7 +48,6 @@ export function Reference(): JSX.Element {
   const isKnown = call ?? chapters ?? chaptersError;
   // A phone has room for either the table of contents or the chosen page.
   const isChosen = page !== 'start' && page !== 'guide';
-  const mayHaveMoved = useRedirect(chapter, isChosen);
   useShortcuts([
     { key: '?', description: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
   ]);
@@ -71,7 +59,7 @@ export function Reference(): JSX.Element {
       <Header isApi={isApi} hasTenantField={hostTenant === null && !chapter} />
       {needsSignIn.value ? (
         <SignIn tenant={tenant} />
-      ) : data && isKnown && !mayHaveMoved ? (
+      ) : data && isKnown ? (
         <div class={isChosen ? 'ref-split has-page' : 'ref-split'}>
           <Sidebar groups={data.groups} chapters={chapters ?? []} call={call} chapter={chapter} />
           {call ? (
@@ -98,23 +86,6 @@ export function Reference(): JSX.Element {
       {isHelpOpen.value && <Help />}
     </div>
   );
-}
-
-/**
- * Follows the redirect of a link to a page or section of the guide that does not exist. Returns true
- * until it is known whether an unknown page has moved.
- */
-function useRedirect(chapter: Chapter | undefined, isChosen: boolean): boolean {
-  const { page, path } = route.value;
-  const [missingPage, setMissingPage] = useState('');
-  useEffect(() => {
-    const exists = chapter?.name === page && chapter.sections.some(({ id }) => id === path);
-    if (!chapter || !isChosen || exists) return;
-    void followRedirect()
-      .catch(console.error)
-      .then((hasMoved) => setMissingPage(hasMoved ? '' : page));
-  }, [chapter, page, path, isChosen]);
-  return chapter !== undefined && isChosen && chapter.name !== page && missingPage !== page;
 }
 
 interface HeaderProps {

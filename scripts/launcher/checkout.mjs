@@ -86,13 +86,6 @@ export function removeBuiltFiles() {
     rmSync(path, { recursive: true, force: true });
 }
 
-/** Versions up to 0.9.0 generated their code in another directory, which a pull leaves behind. */
-export function removeOldMessages() {
-  const old = join(root, 'src', 'api');
-  rmSync(join(old, 'gen'), { recursive: true, force: true });
-  if (existsSync(old) && readdirSync(old).length === 0) rmSync(old, { recursive: true });
-}
-
 /** The generators leave unchanged files alone, which would otherwise look outdated forever. */
 export function touchGenerated(suffix) {
   const now = new Date();

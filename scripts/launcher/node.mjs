@@ -31,10 +31,8 @@ export function downloadFor(platform, arch) {
 }
 
 /** Returns the path of a Node that is new enough, or exits. */
-export async function findNode(mustInstall) {
-  // A checkout of version 0.3.0 has its Node in node_modules, which `npm ci` empties.
-  const willBeDeleted = mustInstall && process.execPath.startsWith(join(root, 'node_modules'));
-  if (isNewEnough(process.versions.node) && !willBeDeleted) return process.execPath;
+export async function findNode() {
+  if (isNewEnough(process.versions.node)) return process.execPath;
   const { name, program } = downloadFor(process.platform, process.arch);
   const node = join(root, '.node', 'node_modules', name, program);
   if (works(node)) return node;

@@ -17,7 +17,7 @@ it.each([
   [
     403,
     'permission-denied',
-    'quorate-grpc: client certificate rejected: expired',
+    'quorate bridge: client certificate rejected: expired',
     /--cert and --key/,
   ],
   [403, 'permission-denied', etcdErrors.PermissionDenied.message, /quorate whoami/],

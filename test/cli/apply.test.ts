@@ -255,15 +255,6 @@ create paused: state "suspended"
     expect([code, err, writes]).toEqual([2, expect.stringContaining('tenants.z-'), []]);
   });
 
-  it('works with a server that has no dry run, and warns that the plan is unchecked', async () => {
-    const missing = { code: 'not-found', detail: 'no route', outcome: 'not-applied' };
-    intercept = async (_, url) =>
-      url === '/admin/plan' ? Response.json(missing, { status: 404 }) : null;
-    const { code, err } = await apply('tenants: {a: }');
-    expect([code, err]).toEqual([0, expect.stringContaining('too old to check the plan')]);
-    expect(await names()).toEqual(['a']);
-  });
-
   it('waits until a change has taken effect, and deletes nothing if it does not', async () => {
     await apply('tenants: {a: , old: }');
     let accepted = 2;

@@ -47,11 +47,6 @@ it.each([
   ['client/join.ts', /'LeaseNotFound',\s+false,\s+'[^']*retired/, 'node-do/service/writes.ts'],
   ['client/failures.ts', / in the header Authorization: Bearer'/, 'router/surfaces.ts'],
   [
-    'cli/commands/apply/check.ts',
-    /'size: [^']*a member on every node/,
-    'control/tenants/change.ts',
-  ],
-  [
     'cli/commands/run.ts',
     / already has data; to keep it, send "adopt": true`/,
     'control/tenants/errors.ts',
@@ -59,7 +54,7 @@ it.each([
   ['cli/commands/run.ts', /`client certificate rejected/, 'router/auth/certificates.ts'],
   [
     'cli/commands/run.ts',
-    /`quorate-grpc: client certificate rejected/,
+    /`quorate bridge: client certificate rejected/,
     'cli/bridge/listener/connections.ts',
   ],
   [

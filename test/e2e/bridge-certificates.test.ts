@@ -105,11 +105,11 @@ describe('a client', () => {
   it.each(refused)('with the certificate "%s" is rejected with a reason', async (name, reason) => {
     const before = requestCount;
     const client = clientOf(name);
-    const details = `quorate-grpc: client certificate rejected: ${reason}`;
+    const details = `quorate bridge: client certificate rejected: ${reason}`;
     await expect(get(client)).rejects.toMatchObject({ code: 7, details });
     client.close();
     const pair = name === null ? {} : pairOf(name);
-    const expectedMessage = `quorate-grpc: client certificate rejected: ${reason}`;
+    const expectedMessage = `quorate bridge: client certificate rejected: ${reason}`;
     expect((await sendRawCall(pair)).heard).toContain(expectedMessage);
     const http1 = await sendRawCall({ ...pair, ALPNProtocols: ['http/1.1'] });
     expect(http1.heard).toMatch(new RegExp(`^HTTP/1.1 403 .*${expectedMessage}`, 's'));

@@ -80,18 +80,9 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     });
   });
 
-  it('shows no other page while a redirect loads, and the first page if there is none', async () => {
-    await withPage(browser, `${server.url}/docs/#/concepts/`, async (page) => {
-      const title = page.getByRole('heading', { level: 1 });
-      await title.waitFor();
-      const { promise: released, resolve: release } = Promise.withResolvers<void>();
-      await page.route('**/*.js*', (route) => released.then(() => route.continue()));
-      await page.goto(`${server.url}/docs/#/tracing/`);
-      await page.getByText('Loading…').waitFor();
-      release();
-      expect(await title.textContent()).toBe('Metrics and traces');
-      await page.goto(`${server.url}/docs/#/no-such-page/`);
-      await title.getByText('Create a project').waitFor();
+  it('shows the first page for a link to an unknown page', async () => {
+    await withPage(browser, `${server.url}/docs/#/no-such-page/`, async (page) => {
+      await page.getByRole('heading', { level: 1 }).getByText('Create a project').waitFor();
     });
   });
 

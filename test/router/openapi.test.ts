@@ -210,9 +210,6 @@ test('llms.txt lists all operations, and links only to existing pages', async ()
       expect(index).toContain(`\`${method.toUpperCase()} ${path}\``);
   const links = [...index.matchAll(/\]\((.+)\)/g)].map(([, link = '']) => link);
   expect(links).toContain('/kv/docs/quickstart.md');
-  const formerName = 'running';
-  const renamed = await prefixedRouter.request(`/kv/docs/${formerName}.md`, {}, tokenRequired);
-  expect(await renamed.text()).toMatch(/^# Quickstart\n/);
   for (const link of [...links, '/kv/docs/start/deploy.md'])
     expect((await prefixedRouter.request(link, {}, tokenRequired)).status).toBe(200);
   expect((await prefixedRouter.request('/kv/docs/no.such.md', {}, tokenRequired)).status).toBe(404);

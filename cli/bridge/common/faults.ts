@@ -5,8 +5,8 @@ import { CallFailed } from './status.ts';
 /** Converts any exception to a CallFailed. Other exception types are bugs, and are logged. */
 export function failureFrom(error: unknown): CallFailed {
   if (error instanceof CallFailed) return error;
-  console.error('quorate-grpc: internal error:', error);
-  return new CallFailed(GrpcCode.Internal, 'quorate-grpc: internal error');
+  console.error('quorate bridge: internal error:', error);
+  return new CallFailed(GrpcCode.Internal, 'quorate bridge: internal error');
 }
 
 /**
@@ -32,7 +32,7 @@ export function guarded<Args extends unknown[]>(
  */
 export function logUncaughtExceptions(): () => void {
   const report = (error: unknown) =>
-    console.error('quorate-grpc: unexpected error while handling a connection:', error);
+    console.error('quorate bridge: unexpected error while handling a connection:', error);
   process.on('uncaughtException', report);
   return () => process.off('uncaughtException', report);
 }

@@ -50,7 +50,7 @@ export function failureOf(httpStatus: number, body: Uint8Array): CallFailed {
 function certificateRefusalIn(body: Uint8Array): string | null {
   try {
     const { title, detail } = JSON.parse(new TextDecoder().decode(body));
-    return /certificate/i.test(title) ? String(detail).replace('quorate-grpc: ', '') : null;
+    return /certificate/i.test(title) ? String(detail).replace('quorate bridge: ', '') : null;
   } catch {
     return null;
   }

@@ -42,7 +42,7 @@ export class EtcdSnapshots {
       throw new CallFailed(GrpcCode.Internal, `cannot convert the snapshot for etcd: ${reason}`);
     });
     const warning = passwordWarningOf(file);
-    if (warning !== null) console.warn(`quorate-grpc: snapshot: ${warning}`);
+    if (warning !== null) console.warn(`quorate bridge: snapshot: ${warning}`);
     yield* this.send(file, last);
   }
 

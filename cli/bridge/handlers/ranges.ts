@@ -165,6 +165,6 @@ export class Ranges {
 
   private tooLarge(): CallFailed {
     const why = `the response is larger than ${this.bytesMax} bytes; set a limit and read the range in pages`;
-    return new CallFailed(GrpcCode.ResourceExhausted, `quorate-grpc: ${why}`);
+    return new CallFailed(GrpcCode.ResourceExhausted, `quorate bridge: ${why}`);
   }
 }

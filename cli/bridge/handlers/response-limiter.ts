@@ -48,6 +48,6 @@ export class ResponseLimiter {
   private limitError(path: string): CallFailed {
     if (path !== rangePath) return outcomeUnknown();
     const why = `large responses in flight have reached the limit of ${this.limits.mebibytes} MiB; set a limit on the range, or retry later`;
-    return new CallFailed(GrpcCode.ResourceExhausted, `quorate-grpc: ${why}`);
+    return new CallFailed(GrpcCode.ResourceExhausted, `quorate bridge: ${why}`);
   }
 }

@@ -17,10 +17,10 @@ import type { HttpPage, Upstream } from '../upstream/upstream.ts';
 const plainText = 'text/plain; charset=utf-8';
 const servicePaths = /^\/(?:version|(?:livez|readyz)(?:\/\w+)?)(?:\?|$)/;
 const grpcOnlyMessage =
-  'quorate-grpc: this port serves gRPC over HTTP/2. Send HTTP requests directly to the Quorate service.\n';
+  'quorate bridge: this port serves gRPC over HTTP/2. Send HTTP requests directly to the Quorate service.\n';
 
 const noMetrics =
-  'quorate-grpc: with --client-cert-tenant, only the --metrics address serves metrics\n';
+  'quorate bridge: with --client-cert-tenant, only the --metrics address serves metrics\n';
 const unreachableMessage = 'the target is unreachable or is not a Quorate service';
 
 /** Resolves when the server listens. Throws CannotListen. */

@@ -214,7 +214,7 @@ export class Connections {
   private refuseCertificate(socket: TLSSocket, why: string): void {
     this.handlers.refused('certificate', socket.remoteAddress, withSubject(socket, why));
     this.track(socket);
-    refuse(socket, `quorate-grpc: client certificate rejected: ${why}`);
+    refuse(socket, `quorate bridge: client certificate rejected: ${why}`);
   }
 
   private track(socket: Socket): NodeJS.Timeout {

@@ -27,7 +27,7 @@ export class Endpoint {
   openEndedAgent: Agent;
   /** Null while the target is healthy, as far as the bridge knows. */
   problem: TargetProblem | null = null;
-  /** From the last probe that got a response, or null. Empty for version 0.3.0 and earlier. */
+  /** From the last probe that got a response, or null. Empty if a proxy has dropped the header. */
   deployment: string | null = null;
   private readonly target: Target;
   /** Probes must not queue behind calls. */
@@ -68,7 +68,7 @@ export class Endpoint {
     // `quorate serve` reports on its own workerd.
     if (!hasChanged || this.target.isOwn || this.isClosed) return;
     const state = problem === null ? 'is available again' : `is unavailable: ${problem.cause}`;
-    console.error(`quorate-grpc: target ${this.url} ${state}`);
+    console.error(`quorate bridge: target ${this.url} ${state}`);
   }
 
   openSocket(path: string, protocols: string[], options: ClientOptions): WebSocket {
@@ -109,13 +109,10 @@ export class Endpoint {
     try {
       const { status, headers, body } = await this.get('/readyz/serving', signal);
       const isOk = status === 200 && body.toString() === 'ok\n';
-      // Version 0.2.0 does not have this check.
-      const problem = isOk
-        ? null
-        : (problemOfCheck(body.toString()) ?? (await this.checkVersion(signal)));
-      // A proxy's error page must not make a known target look like an old version.
-      if (isOk || problem?.responds || (problem === null && status === 404))
-        this.deployment = String(headers[deploymentHeader] ?? '');
+      const problem = isOk ? null : problemOfCheck(body.toString());
+      // Any other response comes from a proxy or another program, and names no deployment.
+      if (!isOk && problem === null) return { cause: failureOf(status, body).message };
+      this.deployment = String(headers[deploymentHeader] ?? '');
       return problem;
     } catch (error) {
       return signal.aborted ? unresponsive : problemOf(this.url, error);

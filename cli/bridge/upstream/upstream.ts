@@ -8,7 +8,6 @@ import type { WebSocket } from 'ws';
 import {
   certificateHeader,
   certificateHeaderValue,
-  parseCertificateHeader,
   userHeaders,
 } from '../../../src/common/auth/client-certificate.ts';
 import { rpcAt } from '../../../src/common/etcd/rpcs.ts';
@@ -19,7 +18,6 @@ import {
   maxMessageBytes,
   maxRequestTimeoutMs,
 } from '../../../src/common/protocol/limits.ts';
-import { tenantPattern } from '../../../src/common/protocol/member.ts';
 import { protobufType } from '../../../src/common/wire/frames.ts';
 import { pacedWatch, sharedWatch } from '../../../src/common/wire/watch-protocols.ts';
 import type { CallContext } from '../common/call-context.ts';
@@ -205,7 +203,7 @@ export class Upstream {
 
   private open(path: string, protocols: string[], context: CallContext): WebSocket {
     const endpoint = this.targets.current;
-    const socket = endpoint.openSocket(this.baseFor(context) + path, protocols, {
+    const socket = endpoint.openSocket(this.base + path, protocols, {
       headers: { ...this.headers(context), ...this.notifyHeaders },
       maxPayload: frameBytesMax,
       perMessageDeflate: false,
@@ -276,7 +274,7 @@ export class Upstream {
       headers['quorate-client-address'] = context.clientAddress;
     const isOpenEnded = rpcAt(path)?.traits.time === Time.OPEN_ENDED;
     const idleTimeoutMs = isOpenEnded ? 0 : this.idleTimeoutMs;
-    const target = this.baseFor(context) + path;
+    const target = this.base + path;
     const isVital = fileUseOf('POST', target) === 'vital';
     const options = {
       origin: endpoint.url,
@@ -290,17 +288,6 @@ export class Upstream {
     };
     const agent = isOpenEnded ? endpoint.openEndedAgent : endpoint.agentFor(isVital);
     return exchange(agent, options, context);
-  }
-
-  /**
-   * The router finds a certificate's tenant by itself. But version 0.2.0 ignores certificates, and
-   * if it requires no token, it would serve all clients from `default`.
-   */
-  private baseFor({ certifiedUser }: CallContext): string {
-    if (!this.target.selectsTenants || this.target.isOwn) return this.base;
-    const { units } = parseCertificateHeader(certifiedUser);
-    if (units.length === 0) return this.base;
-    return `/t/${units.find((unit) => tenantPattern.test(unit)) ?? '_'}/v3/`;
   }
 
   /**

@@ -78,7 +78,7 @@ async function withoutOutgrownSize(
   record: Tenant,
 ): Promise<TenantFile> {
   const { size = record.size, ...others } = file.tenants.get(defaultTenant) as Desired;
-  if (size === record.size || !(await ignoresSize(connection, record, size))) return file;
+  if (size === record.size || !(await ignoresSize(connection, defaultTenant, size))) return file;
   const warning = file.about(
     defaultTenant,
     'size',

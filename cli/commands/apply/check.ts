@@ -3,7 +3,6 @@
  * what is valid.
  */
 
-import { QuorateError } from '../../../client/index.ts';
 import type { Admin } from '../../../src/common/responses/admin.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { planItemsMax, settingList } from '../../../src/common/settings/tenant-settings.ts';
@@ -33,35 +32,23 @@ export async function checkPlan(
   if (writes.length === 0) return { obstacles: [], warnings: [] };
   const result = await dryRun(connection, writes.map(itemOf));
   const obstacles = [
-    ...(result?.problems ?? []).map((problem) => obstacleOf(file, problem)),
+    ...result.problems.map((problem) => obstacleOf(file, problem)),
     ...(ignoreDeleted ? [] : await deletedNamesakes(connection, file, writes)),
   ];
-  const warnings = writes.flatMap((step) => fewerReplicas(step, result?.default_size ?? 0));
-  if (result === null)
-    warnings.push(
-      'the server is too old to check the plan, so it may reject some changes after it has made others; upgrade it to have the whole file checked first',
-    );
+  const warnings = writes.flatMap((step) => fewerReplicas(step, result.default_size));
   return { obstacles, warnings };
 }
 
 /** Whether the service reports that the nodes, and not the file, decide the size of this tenant. */
-export async function ignoresSize(
-  connection: Connection,
-  { name, size: present }: Tenant,
-  size: number,
-) {
+export async function ignoresSize(connection: Connection, name: string, size: number) {
   const plan = await dryRun(connection, [{ name, update: { size } }]);
-  if (plan?.ignores_size?.includes(name)) return true;
-  // Version 0.6.0 only refuses a size that `default` has outgrown.
-  const isRefused = plan?.problems.some(({ detail }) => detail.includes('a member on every node'));
-  return size < present && isRefused === true;
+  return plan.ignores_size.includes(name);
 }
 
-/** Returns null if the server has no dry run, as in version 0.2.0. */
 async function dryRun(
   connection: Connection,
   unsorted: readonly { readonly name: string; readonly update?: object }[],
-): Promise<Admin['plan'] | null> {
+) {
   const { calls, timeoutMs = adminTimeoutMs } = adminEndpoint(connection);
   const all = { default_size: 0, problems: [] as Problem[], ignores_size: [] as string[] };
   // Sorted, so that the requests read adjacent ranges of the registry.
@@ -69,11 +56,7 @@ async function dryRun(
   for (let offset = 0; offset < items.length; offset += planItemsMax) {
     const body = JSON.stringify({ items: items.slice(offset, offset + planItemsMax) });
     const request = { method: 'POST', path: '/admin/plan', kind: 'read', body } as const;
-    const response = await calls.open(request, AbortSignal.timeout(timeoutMs)).catch((error) => {
-      if (error instanceof QuorateError && error.code === 'not-found') return null;
-      throw error;
-    });
-    if (response === null) return null;
+    const response = await calls.open(request, AbortSignal.timeout(timeoutMs));
     const { default_size, problems, ignores_size = [] } = (await response.json()) as Admin['plan'];
     all.default_size = default_size;
     all.problems.push(...problems);

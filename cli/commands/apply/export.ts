@@ -2,7 +2,6 @@
 
 import * as v from 'valibot';
 import { Document, visit } from 'yaml';
-import { QuorateError } from '../../../client/index.ts';
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import {
@@ -52,12 +51,7 @@ async function configuredDefault(connection: Connection): Promise<Json | null> {
     adminEndpoint(connection),
     'GET',
     tenantPath(defaultTenant),
-  ).catch((error) => {
-    // Version 0.2.0 cannot configure it.
-    if (error instanceof QuorateError && error.code === 'tenant-not-found') return null;
-    throw error;
-  });
-  if (record === null) return null;
+  );
   // On a self-hosted cluster the nodes decide its size, so a file sets that only if regions need it.
   const { size, ...settings } = settingsOf(record);
   if (Object.keys(settings).length === 0) return null;

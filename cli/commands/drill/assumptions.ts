@@ -24,7 +24,7 @@ export interface Assumption {
 /** An idle object hibernates after ten seconds, and the last write may keep it busy for a moment. */
 const hibernationMs = 15_000;
 
-/** Leaves the tenant idle for a part of `forMs`. An older server refuses these actions. */
+/** Leaves the tenant idle for a part of `forMs`. */
 export async function measureAssumptions(
   tenant: ScratchTenant,
   { leader, members }: Status,

@@ -187,11 +187,10 @@ class Drill {
     });
   }
 
-  /** Returns a call's error, unless it is a limit of the platform. Version 0.5.0 has no probes, and returns 400. */
+  /** Returns a call's error, unless it is a limit of the platform. */
   private async probe(request: DrillAction) {
     const probe = request.action;
     const { calls, error } = await this.tenant.act(request).catch((failure) => {
-      if (failure.status === 400) return { calls: undefined, error: 'it needs version 0.6.0' };
       // The other probes exhaust a limit on purpose, which may end their request.
       if (probe === 'binding') throw failure;
       return { calls: undefined, error: codeOf(failure) };

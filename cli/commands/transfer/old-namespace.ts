@@ -1,9 +1,7 @@
 /** Reads the Workers KV namespace that is being moved, through the deployment (router/admin/old-kv.ts). */
 
-import type { ApiRequest } from '../../../client/calls.ts';
-import { isCode, QuorateError } from '../../../client/errors.ts';
+import { QuorateError } from '../../../client/errors.ts';
 import { queryOf } from '../../../client/query.ts';
-import { readCapped } from '../../../src/common/keys/kv-move.ts';
 import type { Admin } from '../../../src/common/responses/admin.ts';
 import { jitteredBackoffMs, sleep } from '../../../src/common/runtime/clock.ts';
 import type { OldKey, OldValue } from '../../../src/common/transfer/move/copy.ts';
@@ -15,8 +13,6 @@ export type OldNamespace = Awaited<ReturnType<typeof openOldNamespace>>;
 
 export async function openOldNamespace({ calls, timeoutMs = adminTimeoutMs }: Endpoint) {
   const { tenant, prefix } = await listPage(null);
-  /** Version 0.5.0 returns only one value for each request. */
-  let hasBatches = true;
 
   function listPage(cursor: string | null): Promise<Admin['oldKeys']> {
     const path = `/admin/old-kv?${queryOf({ cursor: cursor ?? undefined })}`;
@@ -40,24 +36,12 @@ export async function openOldNamespace({ calls, timeoutMs = adminTimeoutMs }: En
     return keys;
   }
 
-  async function open(request: Omit<ApiRequest, 'kind'>): Promise<Response> {
-    const response = await calls.open({ ...request, kind: 'read' }, AbortSignal.timeout(timeoutMs));
-    checkDestination(decodeURIComponent(response.headers.get('kv-destination') ?? ''));
-    return response;
-  }
-
-  async function readOne(name: string): Promise<OldValue> {
-    const path = `/admin/old-kv/value?name=${encodeURIComponent(name)}`;
-    const { status, headers, body } = await open({ method: 'GET', path });
-    if (status === 204) return null;
-    const metadata = JSON.parse(decodeURIComponent(headers.get('kv-metadata') ?? '')) ?? undefined;
-    return { value: Buffer.concat((await readCapped(body)).chunks), metadata };
-  }
-
   /** Returns the values of the first names, as many as fit into a response. */
   async function readBatch(names: readonly string[]): Promise<OldValue[]> {
     const body = JSON.stringify({ names });
-    const response = await open({ method: 'POST', path: '/admin/old-kv/values', body });
+    const request = { method: 'POST', path: '/admin/old-kv/values', kind: 'read', body } as const;
+    const response = await calls.open(request, AbortSignal.timeout(timeoutMs));
+    checkDestination(decodeURIComponent(response.headers.get('kv-destination') ?? ''));
     const bytes = Buffer.from(await response.arrayBuffer());
     let end = bytes.indexOf('\n') + 1;
     const index: ({ size: number; metadata: unknown } | null)[] = JSON.parse(
@@ -75,13 +59,8 @@ export async function openOldNamespace({ calls, timeoutMs = adminTimeoutMs }: En
   }
 
   async function read(names: readonly string[]): Promise<OldValue[]> {
-    if (!hasBatches) return Promise.all(names.map((name) => retry(() => readOne(name))));
     if (names.length === 0) return [];
-    const values = await retry(() => readBatch(names)).catch((error) => {
-      if (!isCode(error, 'not-found')) throw error;
-      hasBatches = false;
-      return [];
-    });
+    const values = await retry(() => readBatch(names));
     return [...values, ...(await read(names.slice(values.length)))];
   }
 

@@ -8,7 +8,6 @@ import type { OpenApi } from './document.ts';
 
 interface Chapter {
   readonly name: string;
-  readonly formerNames: readonly string[];
   readonly title: string;
   /** The page's Markdown. */
   readonly text: string;
@@ -24,10 +23,8 @@ async function loadManual(): Promise<readonly Chapter[]> {
 /** Ignores the directory, which messages include. Returns null if there is no such page. */
 export async function chapterAt(file: string): Promise<string | null> {
   const chapters = await loadManual();
-  const isFile = (name: string) => `${name}.md` === file.replace(/^\w+\//, '');
-  return (
-    chapters.find(({ name, formerNames }) => [name, ...formerNames].some(isFile))?.text ?? null
-  );
+  const base = file.replace(/^\w+\//, '');
+  return chapters.find(({ name }) => `${name}.md` === base)?.text ?? null;
 }
 
 /** `root` is the router's mount path. */

@@ -76,7 +76,7 @@ describe('several targets', () => {
     expect(b.calls).toEqual(['kv/put', 'kv/put', 'kv/put']);
     await eventually(async () => expect(await upstream.isReachable()).toBe(true));
     expect(await upstream.page('/version')).toMatchObject({ status: 200 });
-    const refused = `quorate-grpc: target ${a.url} is unavailable: connection refused`;
+    const refused = `quorate bridge: target ${a.url} is unavailable: connection refused`;
     await eventually(() => expect(log).toContain(refused));
     expect(log.filter((line, at) => line === log[at - 1])).toEqual([]);
     await b.stop();
@@ -128,10 +128,10 @@ describe('several targets', () => {
     await expect(snapshot.next()).rejects.toMatchObject(unknown);
     expect(await calls).toMatchObject([unknown, unknown, { length: 0 }]);
     expect(b.calls).toEqual(['kv/range']);
-    expect(log).toContain(`quorate-grpc: target ${a.url} is unavailable: ${cause}`);
+    expect(log).toContain(`quorate bridge: target ${a.url} is unavailable: ${cause}`);
     [a.probe, a.call] = [healthy, emptyMessage];
     await eventually(() =>
-      expect(log).toContain(`quorate-grpc: target ${a.url} is available again`),
+      expect(log).toContain(`quorate bridge: target ${a.url} is available again`),
     );
     await b.stop();
     await eventually(async () => expect(await call('kv/range')).toHaveLength(0));
@@ -154,10 +154,12 @@ describe('several targets', () => {
     await eventually(async () => expect(await call('kv/range')).toHaveLength(0));
   });
 
-  it('a node without /readyz/serving is healthy if it serves /version', async () => {
+  it('a target without /readyz/serving is unhealthy, even if it serves /version', async () => {
     const { a, upstream } = await startTwo();
     a.probe = (response) => response.writeHead(404).end('404 page not found\n');
-    await eventually(async () => expect(await upstream.targets.all[0]?.probe()).toBeNull());
+    await eventually(async () =>
+      expect((await upstream.targets.all[0]?.probe())?.cause).toContain('with status 404'),
+    );
   });
 });
 
@@ -207,7 +209,7 @@ describe('targets of different deployments', () => {
     expect([b.calls, c.calls]).toEqual([[], ['kv/put']]);
   });
 
-  it('a target that has not responded yet is skipped, and an old version is used', async () => {
+  it('a target that has not responded yet is skipped, and one without the header is used', async () => {
     const { a, b, c, probed, put } = await startThree(memberOf('x'), hang, memberOf(''));
     await probed('x', null, '');
     await a.stop();

@@ -61,12 +61,15 @@ describe('several targets', () => {
 
 it.each([
   [['--target-cert', certPath('alice.pem')], 'must be used together'],
-  [['--cacert', certPath('make.sh')], /--target-cacert .* does not contain a PEM certificate/],
+  [
+    ['--target-cacert', certPath('make.sh')],
+    /--target-cacert .* does not contain a PEM certificate/,
+  ],
   [
     ['--target-cert', certPath('alice.pem'), '--target-key', certPath('server.key')],
     'does not match',
   ],
-  [['--cacert', certPath('authority.pem'), '--target', 'http://b'], 'require https targets'],
+  [['--target-cacert', certPath('authority.pem'), '--target', 'http://b'], 'require https targets'],
 ])('invalid certificate flags for the targets are rejected (%#)', (args, why) => {
   expect(() => options('--target', 'https://a', ...args)).toThrow(BadOptions);
   expect(() => options('--target', 'https://a', ...args)).toThrow(why);

@@ -333,7 +333,7 @@ describe('watch streams that share a socket', () => {
 });
 
 describe('an unexpected exception', () => {
-  const internal = { code: 13, details: 'quorate-grpc: internal error' };
+  const internal = { code: 13, details: 'quorate bridge: internal error' };
   const bug = () => {
     throw new Error('a bug');
   };

@@ -104,7 +104,7 @@ const certificateRefusals: readonly (readonly [flags: string, reason: string])[]
 function withCertificateRefusal(output: CommandOutput): CommandOutput {
   const refusal = certificateRefusals.find(([flags]) => output.command.includes(`${flags} get a`));
   if (!refusal || output.out !== 'Error: context deadline exceeded\n') return output;
-  const status = 'rpc error: code = PermissionDenied desc = quorate-grpc';
+  const status = 'rpc error: code = PermissionDenied desc = quorate bridge';
   return { ...output, out: `Error: ${status}: client certificate rejected: ${refusal[1]}\n` };
 }
 

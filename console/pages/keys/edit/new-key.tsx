@@ -4,11 +4,9 @@ import { useState } from 'preact/hooks';
 import type { Duration } from '../../../../client/index.ts';
 import { msOf } from '../../../../client/time.ts';
 import { modifierName } from '../../../core/keyboard.ts';
-import { keyName, nameToBytes, plainName } from '../../../core/names.ts';
+import { keyName, plainName } from '../../../core/names.ts';
 import { isCurrentPage } from '../../../core/route.ts';
-import { clientOf, type RequestError } from '../../../core/service.ts';
 import { focusOnMount } from '../../../shared/focus.ts';
-import { notify, notifyError } from '../../../shared/toasts.tsx';
 import type { Store } from '../state/store.ts';
 import { select, task } from '../state/view.ts';
 import { withLineEndsOf } from '../text/layout.ts';
@@ -41,10 +39,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
     const after = encoded();
     const expiresAtMs = ttl ? Date.now() + msOf(ttl) : undefined;
     const mutations = [creation(name, after, metadata, expiresAtMs)];
-    const isDone =
-      ttl && metadata === null
-        ? await putWithTtl(store.tenant, name, after, ttl)
-        : await executePlan(store.tenant, { title: 'Create', done: 'Created', mutations });
+    const isDone = await executePlan(store.tenant, { title: 'Create', done: 'Created', mutations });
     if (isDone && isCurrentPage(store.tenant, 'keys')) select(name);
   };
   const addToTransaction = () => {
@@ -114,23 +109,4 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
       </div>
     </form>
   );
-}
-
-/** Uses a plain put, which works even while a member is too old for a TTL in a transaction. */
-async function putWithTtl(
-  tenant: string,
-  name: string,
-  value: Uint8Array,
-  ttl: Duration,
-): Promise<boolean> {
-  try {
-    await clientOf(tenant).put(nameToBytes(name), value, { ifRevision: 0, ttl });
-    notify({ text: 'Created.' });
-    return true;
-  } catch (error) {
-    if ((error as RequestError).code === 'precondition-failed')
-      notify({ text: 'This key already exists.', isError: true });
-    else notifyError(error, 'Could not create the key');
-    return false;
-  }
 }

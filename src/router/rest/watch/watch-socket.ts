@@ -174,7 +174,7 @@ class SocketWatches {
         if (!this.send(jsonFields({ op: 'canceled', id: request.id }))) this.crowdedOut();
         return;
       }
-      // A client of 0.7.0 gives up a denied watch, but reopens a closed socket with its current token.
+      // Closing the socket makes the client reconnect with its current token.
       const reason = 'the token has expired; reconnect with a new token';
       this.reportError(new Refusal('unauthenticated', reason), undefined);
       this.client.close('violation', reason);
