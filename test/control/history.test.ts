@@ -110,15 +110,30 @@ describe('rule 20: only new tenants compact by default', () => {
     await expectPolicy(next, 'fit', 'default', 'acme');
   });
 
-  test('a restored tenant compacts only if someone chose that', async () => {
-    const site = await deployed(['default', 'acme']);
-    await create(site, 'chosen', 'v', { history: 'fit' });
+  test('a restored copy compacts only if someone chose that', async () => {
+    const site = await deployed(['acme']);
+    await site.must('PUT', path('unused'), {});
+    await site.must('PUT', path('chosen'), { history: 'fit' });
     await site.backUp();
     const backup = site.bucket.names('acme/').at(-1);
-    for (const name of ['default', 'acme', 'new', 'chosen'])
-      await site.must('POST', `${path(name)}/restore`, { backup, replace: true });
-    await expectPolicy(site, 'all', 'default', 'acme', 'new');
+    for (const name of ['unused', 'new', 'chosen'])
+      await site.must('POST', `${path(name)}/restore`, { backup });
+    await expectPolicy(site, 'all', 'unused', 'new');
     await expectPolicy(site, 'fit', 'chosen');
+  });
+
+  test('a tenant that is restored in place keeps its policy', async () => {
+    const site = await deployed(['default', 'acme', 'emptied'], open);
+    await put(site, 'implicit', 'v');
+    await create(site, 'chosen', 'v', { history: 'all' });
+    await site.backUp();
+    await site.must('POST', `${path('emptied')}/replace`, {});
+    for (const name of ['default', 'acme', 'emptied', 'implicit', 'chosen']) {
+      const backup = site.bucket.names(`${name}/`)[0];
+      await site.must('POST', `${path(name)}/restore`, { backup, replace: name !== 'emptied' });
+    }
+    await expectPolicy(site, 'fit', 'default', 'acme', 'emptied', 'implicit');
+    await expectPolicy(site, 'all', 'chosen');
   });
 
   test('a migrated tenant compacts only if someone chose that', async () => {

@@ -1,6 +1,7 @@
 /**
  * A new tenant compacts its history to fit its quota, although nobody has chosen that. Its record
- * says so in `default_history`, which is not a setting, so only the restore of a whole deployment copies it.
+ * says so in `default_history`, which is not a setting, so a copy does not inherit it. A tenant keeps it when
+ * it is emptied, restored in place, or restored with the whole deployment.
  */
 
 import type { MemberStatus } from '../../common/protocol/member.ts';

@@ -262,7 +262,7 @@ async function restoreNamed(
     if (!query.replace) await checkEmpty(call(), record.tenant, outage);
   }
   const tenant = record
-    ? successorOf(record.tenant)
+    ? successorToRestore(record.tenant, query.replace)
     : await tenantToCreate(call(), name, inherited, outage);
   await closePredecessors(call(), tenant);
   const env = record ? await envAtHome(call(), record) : original.env;
@@ -272,6 +272,16 @@ async function restoreNamed(
   const warning = originWarning(tenant, savedId, query.replace ? record : null);
   const source = { ...openSource(), warning };
   return restoreTenant(restored, source, query, keepGoing, hooks);
+}
+
+/**
+ * A tenant that is restored in place keeps its history policy. One that was never used is like a new tenant: it gets
+ * the backup's history, and must not compact that by default (consensus-rules.md 20).
+ */
+function successorToRestore(holder: Tenant, replace: boolean): Tenant {
+  const isInPlace = replace || holder.replaced !== undefined;
+  const default_history = isInPlace ? holder.default_history : undefined;
+  return { ...successorOf(holder), default_history };
 }
 
 async function tenantToCreate(
