@@ -20,7 +20,7 @@ interface Row {
   readonly delays?: string;
   readonly calls?: Counting;
   readonly key?: boolean;
-  readonly release?: string;
+  readonly release?: boolean;
 }
 
 const published: readonly Row[] = [
@@ -37,7 +37,7 @@ const published: readonly Row[] = [
 const text = { type: 'string' } as const;
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { calls: text, delays: text, release: text, key: { type: 'boolean' } },
+  options: { calls: text, delays: text, release: { type: 'boolean' }, key: { type: 'boolean' } },
 });
 const given = values as Omit<Row, 'count'>;
 const counts = positionals.map(Number);
@@ -47,14 +47,14 @@ if (
   !counts.every((count) => Number.isInteger(count) && count > 0)
 ) {
   console.error(
-    `Usage: npm run bench:fleet -- [--calls ${countings.join('|')}] [--delays ${Object.keys(delaysByName).join('|')}] [--key] [--release VERSION] [TENANTS...]`,
+    `Usage: npm run bench:fleet -- [--calls ${countings.join('|')}] [--delays ${Object.keys(delaysByName).join('|')}] [--key] [--release] [TENANTS...]`,
   );
   process.exit(2);
 }
 
 async function measure({ count, delays = 'ideal', calls = 'uncounted', key, release }: Row) {
   const bundle = release
-    ? compile(transformSync(releasedScript(`worker-${release}.js`), { format: 'cjs' }).code)
+    ? compile(transformSync(releasedScript(), { format: 'cjs' }).code)
     : await bundleFile('src/index.ts');
   let site = new Stores(bundle, calls, key ? { QUORATE_BACKUP_KEYS: backupKey(1).text } : {});
   site.delays = delaysByName[delays] ?? idealDelays;

@@ -1,6 +1,6 @@
 /**
  * Emulates the loss of a region under many active stores, and counts the registry's work. Each phase lasts two minutes.
- * Usage: npx node --max-semi-space-size=64 bench/region-loss.ts [--stores 300] [--every SECONDS] [--region enam] [--release 0.8.1]
+ * Usage: npx node --max-semi-space-size=64 bench/region-loss.ts [--stores 300] [--every SECONDS] [--region enam] [--release]
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { parseArgs } from 'node:util';
@@ -16,12 +16,12 @@ const { values } = parseArgs({
     stores: { type: 'string', default: '300' },
     every: { type: 'string', default: '60' },
     region: { type: 'string', default: 'enam' },
-    release: { type: 'string' },
+    release: { type: 'boolean' },
   },
 });
 const [stores, everyMs] = [Number(values.stores), 1_000 * Number(values.every)];
 const bundle = values.release
-  ? compile(transformSync(releasedScript(`worker-${values.release}.js`), { format: 'cjs' }).code)
+  ? compile(transformSync(releasedScript(), { format: 'cjs' }).code)
   : await bundleFile('src/index.ts');
 
 const newCounts = () => ({

@@ -8,7 +8,7 @@ import { type GroupStatus, isInitialized, memberStatus } from './status.ts';
 
 /**
  * Returns the lag of each member that lacks committed entries, which costs one more call. The list
- * is empty if there is no leader, or if it runs version 0.2.0.
+ * is empty if there is no leader.
  */
 export async function lagsOf(env: GroupEnv, status: GroupStatus): Promise<readonly MemberLag[]> {
   const initialized = status.members.filter(isInitialized);

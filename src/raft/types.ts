@@ -173,7 +173,7 @@ export interface AppendReply {
   readonly canApply: boolean;
   /** The sender's storage currently rejects writes, so it has accepted no entries. */
   readonly readOnly: boolean;
-  /** The sender has no read lease, and awaits none. Versions up to 0.7.0 never report this. */
+  /** The sender has no read lease, and awaits none. */
   readonly hasNoLease: boolean;
 }
 export interface ReadRequest {

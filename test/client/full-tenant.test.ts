@@ -78,8 +78,8 @@ test("Better Auth's request counter blocks sign-ins, but not the end of a sessio
     await expect(count(path)).rejects.toMatchObject(full);
 });
 
-test('a client of 0.5.0 reads and deletes while recent responses fill the tenant', async () => {
-  const client = releasedClient('0.5.0');
+test('a client of the last release reads and deletes while recent responses fill the tenant', async () => {
+  const client = releasedClient();
   const { site, db, run } = await deploy(client);
   await run(db.put('s', 'x'.repeat(15_000)));
   const then = [

@@ -323,19 +323,6 @@ test('a fenced write needs no read, and a waiter no request when its turn comes'
   expect(await next).toMatch(/^DELETE/);
 });
 
-test('a lock adopts rules 18, and a similar transaction does not', async () => {
-  const { db, group } = inProcess();
-  const rules = () => group.host.member.status().rules?.applied;
-  const lease = await db.leases.grant('1m');
-  const count = { type: 'list', prefix: 'a/', count_only: true } as const;
-  const then = [{ type: 'put', key: 'a/b', value: '', lease: lease.id }, count] as const;
-  await db.txn({ then });
-  await lease.end();
-  expect(rules()).toBeLessThan(18);
-  await db.withLock('l', () => {});
-  await expect.poll(rules).toBe(18);
-});
-
 test("a waiter in a watch's own request does not reach the member", async () => {
   const { group } = inProcess();
   const session = new WatchSession({

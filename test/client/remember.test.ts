@@ -381,7 +381,7 @@ test('work that times out frees its key, and stores nothing when it finishes lat
   expect(await db.remember('k', never)).toBe('second');
 });
 
-test('a client of 0.6.0 shares a key with the new options', async () => {
+test('a client of the last release shares a key with this one', async () => {
   const { db, fetch, group } = inProcess();
   const old = releasedClient().connect({ fetch });
   const options = {
@@ -401,7 +401,7 @@ test('a client of 0.6.0 shares a key with the new options', async () => {
     expect([await first.result, await second]).toEqual([result, result]);
     await expect.poll(() => group.sizes?.watches).toBe(0);
   };
-  await waitFor(await begin(old), db.remember('k', never, options), 'by 0.6.0');
+  await waitFor(await begin(old), db.remember('k', never, options), 'by the release');
   await waitFor(await begin(db, options), old.remember('k', never), 'replaced');
   const hung = await begin(db, { ...options, timeout: '100ms' });
   expect(await old.remember('k', () => 'taken over')).toBe('taken over');

@@ -126,9 +126,10 @@ describe('rule 26: late resends', () => {
   });
 
   test('a response that is only slightly older does not vouch for the first attempt', async () => {
-    await fleet.world.settle(other().then(wait).then(other).then(evict));
+    await fleet.world.settle(other());
     await fleet.world.pass(minute);
-    expect(await debitAcross('request', wait)).toEqual([unknown, 100]);
+    const outage = () => wait().then(other).then(evict);
+    expect(await debitAcross('request', outage)).toEqual([unknown, 100]);
   });
 
   test('a leader without a quorum does not decide from its own state', async () => {

@@ -9,11 +9,11 @@ import { restoreClock } from '../support/real-clock.ts';
 import { releasedScript } from '../support/released-worker.ts';
 
 const count = 1_100;
-const released = compile(transformSync(releasedScript('worker-0.7.0.js'), { format: 'cjs' }).code);
+const released = compile(transformSync(releasedScript(), { format: 'cjs' }).code);
 
 afterEach(restoreClock);
 
-test('a large registry is surveyed by its leader, and version 0.7.0 restores its backup', {
+test('a large registry is surveyed by its leader, and the last release restores its backup', {
   timeout: 300_000,
 }, async () => {
   vi.spyOn(console, 'error').mockImplementation(() => {});
@@ -30,7 +30,6 @@ test('a large registry is surveyed by its leader, and version 0.7.0 restores its
 
   const next = site.successor(released);
   await next.restoreRegistry();
-  // Those members run no surveys, so the router does.
   expect((await next.admin('apac', 'GET', 'tenants?sort=bytes')).totals).toMatchObject({
     tenants: count,
     complete: true,

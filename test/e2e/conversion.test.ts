@@ -61,7 +61,7 @@ it.each([
 ])('the rows of %s are converted without a failed request', async (_, name) => {
   const script = releasedScript(name);
   let worker = async () => ({ script, compatibility: await readCompatibility() });
-  const env = { PACKED_ROWS: 'false', EVICT_IDLE: 'false' };
+  const env = { EVICT_IDLE: 'false' };
   await withServer({ env, worker: () => worker() }, async (server) => {
     const filling = new Gateway(server.url);
     const oldValue = (at: number) => `${at}`.padEnd(valueBytes, '.');
@@ -94,7 +94,6 @@ it.each([
       if (forms.every((form) => form === 'packed')) break;
     }
     expect([...seen]).toContain('half packed');
-    expect(server.log()).toContain('PACKED_ROWS=false has no effect');
     expect(server.log()).not.toContain('postponed');
 
     const reading = new Gateway(server.url);

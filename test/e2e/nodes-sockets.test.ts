@@ -19,7 +19,7 @@ import { Gateway } from '../support/gateway.ts';
 import { withNodes } from '../support/nodes.ts';
 import { NodesLoad, untilFrames } from '../support/nodes-load.ts';
 import { PeerRelay } from '../support/peer-relay.ts';
-import { nightlyIfOlder, releasedScript, releases } from '../support/released-worker.ts';
+import { releasedScript } from '../support/released-worker.ts';
 import type { Server, ServerOptions } from '../support/server.ts';
 import { waits } from '../support/waits.ts';
 
@@ -69,24 +69,16 @@ it('sockets survive delays, are replaced when half-open, close when idle, and ar
   );
 });
 
-async function restartBeside(release: string): Promise<void> {
-  const script = releasedScript(`worker-${release}.js`);
+async function restartBesideRelease(): Promise<void> {
+  const script = releasedScript();
   const released: ServerOptions = { worker: async () => ({ ...(await buildWorker()), script }) };
   await withThree(
     async (servers) => {
       const load = loadOn(servers);
       const gateway = new Gateway(servers[0].url);
-      // A leader of 0.5.0 opens no sockets.
-      const leadAndReport = async () => {
-        const status = await gateway.status();
-        const body = JSON.stringify({ targetID: status.members[0]?.memberId });
-        if (status.leader === 3)
-          await gateway.send('POST', '/v3/maintenance/transfer-leadership', body);
-        return status;
-      };
       await load.untilWritten();
       for (const server of servers) {
-        await untilFrames(leadAndReport);
+        await untilFrames(() => gateway.status());
         await server.kill9();
         await load.untilWritten();
         await server.restart();
@@ -98,12 +90,8 @@ async function restartBeside(release: string): Promise<void> {
   );
 }
 
-for (const version of releases)
-  it(
-    `with one node of ${version}, sockets are used, and restarts keep the history linearizable`,
-    nightlyIfOlder(version),
-    () => restartBeside(version),
-  );
+it('with one node of the last release, sockets are used, and restarts keep the history linearizable', () =>
+  restartBesideRelease());
 
 it('sockets return after aborts and SIGTERM, also while a node stays dead', {
   tags: 'nightly',

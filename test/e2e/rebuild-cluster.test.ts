@@ -74,10 +74,10 @@ class Node {
     this.url = await this.spawn(...more).waitForOutput(/listening on (\S+)/);
   }
 
-  /** Starts the Worker of a release on this node's data. */
-  async rollBack(release: '0.5.0' | '0.6.0') {
+  /** Starts the Worker of the last release on this node's data. */
+  async rollBack() {
     const { dataDir, peerPort: port } = this;
-    const script = releasedScript(`worker-${release}.js`);
+    const script = releasedScript();
     const worker = async () => ({ ...(await buildWorker()), script });
     const node = { cluster: readCluster(dataDir) as Cluster, host: '127.0.0.1', port };
     const server = await startServer({ dataDir, node, env, worker });
@@ -187,10 +187,10 @@ it('rebuilds a cluster from one of three nodes, and then loses that node', optio
   await Promise.all([d.kill(), e.kill()]);
   await d.start();
   await d.logs('already started with it');
-  await e.rollBack('0.6.0');
+  await e.rollBack();
   await e.write('mixed');
   await d.kill();
-  await d.rollBack('0.5.0');
+  await d.rollBack();
   await d.expectKeys('before', 'after', 'mixed');
 });
 
@@ -227,7 +227,7 @@ it('stops members that return after a recovery, also across a rollback', nightly
   expect(await read(a)).toBe('changed');
   await eventually(() => c.call('POST', '/v1/recover', { place: 2, group, successor: 3 }));
   await a.kill();
-  await a.rollBack('0.5.0');
+  await a.rollBack();
   expect(await eventually(() => a.call('GET', '/v1/kv/before?consistency=serializable'))).toBe(
     'changed',
   );

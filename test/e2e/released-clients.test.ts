@@ -1,12 +1,11 @@
 // @module-tag long
-/** The clients and adapters of earlier releases, as they were released, against today's server. */
+/** The client and adapters of the last release, as they were released, against today's server. */
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { kvNamespace } from '../../client/entries/kv.ts';
 import * as rateLimit from '../../client/entries/rate-limit.ts';
 import { connect } from '../../client/index.ts';
 import { expected, useAll } from '../client/everywhere.ts';
 import { releasedClient } from '../support/released-client.ts';
-import { releases } from '../support/released-worker.ts';
 import { type Server, startServer } from '../support/server.ts';
 import { adapterLimits, variables } from './released/deployment.ts';
 
@@ -19,10 +18,9 @@ beforeAll(async () => {
 });
 afterAll(() => server.stop());
 
-describe.each(['0.4.0', ...releases] as const)('the client of %s', (version) => {
-  const old = releasedClient(version);
-  const nameOf = (tenant: string) => `${tenant}-${version.replaceAll('.', '')}`;
-  const urlOf = (tenant: string) => `${server.url}/t/${nameOf(tenant)}`;
+describe('the client of the last release', () => {
+  const old = releasedClient();
+  const urlOf = (tenant: string) => `${server.url}/t/${tenant}`;
   const oldDb = () => old.connect(urlOf('shared'), options);
   const newDb = () => connect(urlOf('shared'), options);
 
@@ -44,12 +42,11 @@ describe.each(['0.4.0', ...releases] as const)('the client of %s', (version) => 
 
   it('manages tenants and tokens', async () => {
     const { tenants, tokens } = old.connectAdmin(server.url, options);
-    const name = nameOf('managed');
+    const name = 'managed';
     await tenants.create(name);
-    await tenants.update(name, { labels: { version } });
+    await tenants.update(name, { labels: { plan: 'gold' } });
     const listed: string[] = [];
-    for await (const tenant of tenants.list({ label: `version=${version}` }))
-      listed.push(tenant.name);
+    for await (const tenant of tenants.list({ label: 'plan=gold' })) listed.push(tenant.name);
     expect(listed).toEqual([name]);
     const { id, token } = await tokens.create(name, { scope: 'read' });
     const reader = old.connect(urlOf('managed'), { token, timeout });

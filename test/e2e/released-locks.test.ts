@@ -1,10 +1,9 @@
 // @module-tag long
-/** The clients of a release and of this version share locks, on servers of either version. */
+/** The clients of the last release and of this version share locks, on servers of either version. */
 import { expect, it } from 'vitest';
 import { type Client, connect } from '../../client/index.ts';
 import { mixedWorker, type Stage } from '../support/mixed-worker.ts';
 import { releasedClient } from '../support/released-client.ts';
-import { nightlyIfOlder, type Release, releases } from '../support/released-worker.ts';
 import { withServer } from '../support/server.ts';
 
 const stages: readonly Stage[] = [
@@ -35,7 +34,6 @@ async function takeTurns(db: Client, old: Client): Promise<void> {
   expect(order).toEqual([0, 1, 2, 3]);
 }
 
-/** Version 0.5.0 has neither feature. */
 async function shareHandlesAndResults(db: Client, old: Client, stage: number): Promise<void> {
   for (const [at, [first, second]] of (
     [
@@ -72,10 +70,10 @@ function lossy(url: string): Client {
   });
 }
 
-async function tryEveryPairing(version: Release): Promise<void> {
+async function tryEveryPairing(): Promise<void> {
   let stage = stages[0] as Stage;
-  await withServer({ worker: () => mixedWorker(version, stage) }, async (server) => {
-    const [db, old] = [connect(server.url), releasedClient(version).connect(server.url)];
+  await withServer({ worker: () => mixedWorker(stage) }, async (server) => {
+    const [db, old] = [connect(server.url), releasedClient().connect(server.url)];
     const replays: (() => Promise<void>)[] = [];
     for (const [at, next] of stages.entries()) {
       stage = next;
@@ -87,11 +85,9 @@ async function tryEveryPairing(version: Release): Promise<void> {
         await db.remember('first', () => at),
         await db.remember(`at${at}`, () => at),
       ]).toEqual([0, at]);
-      if (version !== '0.5.0') {
-        await shareHandlesAndResults(db, old, at);
-        // This client retires its IDs.
-        await shareHandlesAndResults(lossy(server.url), old, stages.length + at);
-      }
+      await shareHandlesAndResults(db, old, at);
+      // This client retires its IDs.
+      await shareHandlesAndResults(lossy(server.url), old, stages.length + at);
       for (const client of [db, old]) {
         const once = `write ${replays.length}`;
         const [lock, written] = await client.withLock(
@@ -111,9 +107,5 @@ async function tryEveryPairing(version: Release): Promise<void> {
   });
 }
 
-for (const version of releases)
-  it(
-    `locks, replayed fenced writes and remembered results work in every pairing with ${version}`,
-    nightlyIfOlder(version),
-    () => tryEveryPairing(version),
-  );
+it('locks, replayed fenced writes and remembered results work in every pairing with the last release', () =>
+  tryEveryPairing());

@@ -19,7 +19,7 @@ import { dayMs } from '../../src/common/util/parse-time.ts';
 import { restoreSnapshot } from '../support/backup.ts';
 import { freePort } from '../support/free-port.ts';
 import { Program } from '../support/program.ts';
-import { nightlyIfOlder, releasedText, releases } from '../support/released-worker.ts';
+import { lastRelease, releasedText } from '../support/released-worker.ts';
 import { withServer } from '../support/server.ts';
 import { waits } from '../support/waits.ts';
 import {
@@ -42,11 +42,26 @@ const released = join(import.meta.dirname, 'released');
 /** The number of puts of app/counter that the released service had acknowledged when it stopped. */
 const acknowledged = 22;
 
+/** The releases whose recordings have backups. The earlier ones have only a data directory and a snapshot. */
+const releases = [
+  '0.5.0',
+  '0.6.0',
+  '0.7.0',
+  '0.8.0',
+  '0.8.1',
+  '0.9.0',
+  '0.10.0',
+  '0.11.0',
+  '0.12.0',
+];
+
 /** Like `it.each`, but leaves the older releases to the nightly run. */
 const withEach =
   (versions: readonly string[]) => (name: string, test: (version: string) => Promise<void>) => {
     for (const version of versions)
-      it(name.replace('%s', version), nightlyIfOlder(version), () => test(version));
+      it(name.replace('%s', version), { tags: version === lastRelease ? [] : ['nightly'] }, () =>
+        test(version),
+      );
   };
 
 const fitsHistory = { storage: { history: 'fit' } };
@@ -421,7 +436,7 @@ withEach(releases.slice(2))(
   'the commits of %s return their stored responses, and its usage is still counted',
   async (version) => {
     const { commits, usage, recordedAtMs } = unpackDeployment(version);
-    expect(commits).toHaveLength(45);
+    expect(commits).toHaveLength(releases.indexOf(version) < releases.indexOf('0.12.0') ? 45 : 46);
     const worker = () => workerAt(recordedAtMs);
     await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
       const { read } = callsTo(url);

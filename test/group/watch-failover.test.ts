@@ -28,8 +28,8 @@ class Socket extends EventTarget {
     if (data !== watchPing) return;
     const member = memberAt(this.place);
     member.pings += 1;
-    const { revision, isOld, delayMs } = member;
-    const pong = isOld ? 'pong' : encodePong({ revision, term: 1, leader, voters });
+    const { revision, delayMs } = member;
+    const pong = encodePong({ revision, index: revision, term: 1, leader, voters });
     setTimeout(() => {
       if (!member.isFrozen && !this.isDead)
         this.dispatchEvent(new MessageEvent('message', { data: pong }));
@@ -41,7 +41,7 @@ class Socket extends EventTarget {
   }
 }
 
-const newMember = () => ({ revision: 1, pings: 0, delayMs: 1, isFrozen: false, isOld: false });
+const newMember = () => ({ revision: 1, pings: 0, delayMs: 1, isFrozen: false });
 const members = new Map<number, ReturnType<typeof newMember>>();
 let sockets: Socket[];
 let connections: MemberConnection[];
@@ -195,17 +195,6 @@ it('waits longer for a pong on each new socket, so that a slow link can deliver'
   const watch = connect();
   await pass(15_000);
   expect(watch.places).toHaveLength(3);
-});
-
-it('leaves a member of version 0.1.0 only when it freezes', async () => {
-  for (const place of voters) memberAt(place).isOld = true;
-  const watch = connect();
-  await pass(60_000);
-  expect(sockets).toHaveLength(1);
-  memberAt(1).isFrozen = true;
-  write(2, 3);
-  await pass(4_000);
-  expect(watch.places).toEqual([1, 2]);
 });
 
 it.each([

@@ -5,30 +5,16 @@ import { expect, it, onTestFinished } from 'vitest';
 import { type Bundle, bundleFile, compile } from '../../bench/app/bundle.ts';
 import { Cloud } from '../../bench/app/cloud.ts';
 import type { KvNamespace } from '../../client/entries/kv.ts';
-import { type Release, releasedScript } from '../support/released-worker.ts';
+import { releasedScript } from '../support/released-worker.ts';
 
 type Class<T> = new (ctx: object, env: object) => T;
 type Handler = { fetch(request: Request, env: object, ctx: object): Promise<Response> };
 
 const vars = { API_TOKEN: 'secret', OPEN_DEFAULT: 'true', LOCATION_HINTS: '1=weur,2=eeur,3=enam' };
-let bundles: Record<'present' | Release, Bundle> | undefined;
+const present = await bundleFile('src/index.ts');
+const released = compile(transformSync(releasedScript(), { format: 'cjs' }).code);
 
-const bundleOf = (release: Release) =>
-  compile(transformSync(releasedScript(`worker-${release}.js`), { format: 'cjs' }).code);
-
-async function deploy(release: Release, isReleased: (slot: number) => boolean) {
-  bundles ??= {
-    present: await bundleFile('src/index.ts'),
-    '0.5.0': bundleOf('0.5.0'),
-    '0.6.0': bundleOf('0.6.0'),
-    '0.7.0': bundleOf('0.7.0'),
-    '0.8.0': bundleOf('0.8.0'),
-    '0.8.1': bundleOf('0.8.1'),
-    '0.9.0': bundleOf('0.9.0'),
-    '0.10.0': bundleOf('0.10.0'),
-    '0.11.0': bundleOf('0.11.0'),
-  };
-  const { present, [release]: released } = bundles;
+async function deploy(isReleased: (slot: number) => boolean) {
   const bundle: Bundle = (globals) => ({
     RaftNode: new Proxy(Object, {
       construct(_, [ctx, env]) {
@@ -76,15 +62,11 @@ const fastReads: ((kv: KvNamespace) => Promise<unknown>)[] = [
 ];
 
 it.each([
-  ['no member runs', '0.5.0', () => false, true],
-  ['the voters run', '0.5.0', (slot: number) => slot <= 3, true],
-  ['the voters run', '0.6.0', (slot: number) => slot <= 3, true],
-  ['the replica runs', '0.5.0', (slot: number) => slot > 3, false],
-  ['the replica runs', '0.6.0', (slot: number) => slot > 3, true],
-  ['the voters run', '0.7.0', (slot: number) => slot <= 3, true],
-  ['the replica runs', '0.7.0', (slot: number) => slot > 3, true],
-] as const)('the binding reads current values if %s %s', async (_, release, isReleased, isFast) => {
-  const { world, europe, asia } = await deploy(release, isReleased);
+  ['no member runs', () => false],
+  ['the voters run', (slot: number) => slot <= 3],
+  ['the replica runs', (slot: number) => slot > 3],
+])('the binding reads current values if %s the last release', async (_, isReleased) => {
+  const { world, europe, asia } = await deploy(isReleased);
   for (let n = 0; n < 12; n += 1) await world.settle(asia.kv.get('key'));
   const putOther = () => world.settle(europe.http('/v1/kv/other', { method: 'PUT', body: '1' }));
   for (const [n, read] of [...fastReads, lastOf(65)].entries()) {
@@ -94,7 +76,7 @@ it.each([
     await putOther();
     const startedAt = world.now;
     expect(await world.settle(read(asia.kv))).toBe(value);
-    expect(world.now - startedAt < 50, `read ${n}`).toBe(isFast && fastReads.includes(read));
+    expect(world.now - startedAt < 50, `read ${n}`).toBe(fastReads.includes(read));
   }
   // An HTTP client of the same isolate sees the revision.
   const { revision } = (await (await putOther()).json()) as { revision: number };

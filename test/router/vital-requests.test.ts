@@ -27,13 +27,7 @@ function start() {
 
 const libraries = [
   ['this version', () => connect],
-  ['0.6.0', () => releasedClient('0.6.0').connect],
-  ['0.7.0', () => releasedClient('0.7.0').connect],
-  ['0.8.0', () => releasedClient('0.8.0').connect],
-  ['0.8.1', () => releasedClient('0.8.1').connect],
-  ['0.9.0', () => releasedClient('0.9.0').connect],
-  ['0.10.0', () => releasedClient('0.10.0').connect],
-  ['0.11.0', () => releasedClient('0.11.0').connect],
+  ['the last release', () => releasedClient().connect],
 ] as const;
 
 it.each(libraries)('the client of %s keeps and releases its locks', async (_, library) => {

@@ -1,11 +1,11 @@
-/** The `quorate` command of a release (test/e2e/released/make-code.ts), with today's dependencies. */
+/** The `quorate` command of the last release (test/e2e/released/make-code.ts), with today's dependencies. */
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readCompatibility } from '../../scripts/build-worker.ts';
-import { type Release, releasedText } from './released-worker.ts';
+import { releasedText, lastRelease as version } from './released-worker.ts';
 
 /** Returns the path of the command's script. */
-export async function installReleasedCli(directory: string, version: Release): Promise<string> {
+export async function installReleasedCli(directory: string): Promise<string> {
   const files = {
     'quorate.mjs': releasedText(`cli-${version}.js`),
     'worker.js': releasedText(`worker-${version}.js`),

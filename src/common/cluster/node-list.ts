@@ -114,7 +114,7 @@ export function isRemoved({ next, nodes }: NodeList, number: number): boolean {
   return number < next && !nodes.some((node) => node.number === number);
 }
 
-/** `from` is a caller's node number. Older code sends none, but no such node is left after a removal. */
+/** `from` is a caller's node number, or empty if it sent none. */
 export function hasLeft(env: ListEnv, from: string): boolean {
   return from !== '' && isRemoved(nodeList(env) as NodeList, Number(from));
 }

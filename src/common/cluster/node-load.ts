@@ -89,7 +89,7 @@ class NodeLoad {
     this.commitsMs = [Math.min(ms, blockedMs), ...this.commitsMs].slice(0, commitsKept);
   }
 
-  /** `header` is null if that node is not busy, or runs version 0.6.0 or older. */
+  /** `header` is null if that node is not busy. */
   recordReport(node: number, header: string | null): void {
     if (header === null) this.reports.delete(node);
     else this.reports.set(node, { load: Number(header) || 0, atMs: steadyMs() });

@@ -28,7 +28,7 @@ export const spareFiles = perIsolate(() => ({
   reports: new Map<number, { readonly files: number; readonly atMs: number }>(),
 }));
 
-/** `header` is null if that node has plenty, or runs version 0.7.0 or older. */
+/** `header` is null if that node has plenty. */
 export function recordSpareFiles(node: number, header: string | null): void {
   if (header === null) spareFiles().reports.delete(node);
   else spareFiles().reports.set(node, { files: Number(header) || 0, atMs: steadyMs() });

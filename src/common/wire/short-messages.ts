@@ -96,7 +96,7 @@ export function noMemory(): Response {
   return new Response(null, { status: noMemoryStatus, headers: { [messageHeader]: '' } });
 }
 
-/** Without the message header, a caller of version 0.5.0 or older would send its message again in a body. */
+/** The message header distinguishes this from a proxy's 404. */
 export function unknownPathResponse(): Response {
   return new Response('no such path\n', { status: 404, headers: { [messageHeader]: '' } });
 }

@@ -3,8 +3,7 @@
 /**
  * The WebSocket subprotocol of a /v3 watch with flow control. Besides the messages of `protobuf`,
  * the server sometimes sends a text message, called a receipt. The client echoes it once it has
- * consumed all earlier messages. If either side runs older code, both use `protobuf`, and the
- * socket is closed after `windowBytes`.
+ * consumed all earlier messages. With `protobuf`, the socket is instead closed after `windowBytes`.
  */
 export const pacedWatch = { protocol: 'protobuf-receipts', windowBytes: 8 * 1024 * 1024 } as const;
 
@@ -27,8 +26,8 @@ const prefix = 'pong ';
 /** A hint for choosing a member. It may be ahead of what is durable, so clients never see it. */
 export interface MemberPosition {
   readonly revision: number;
-  /** The applied index, which a revocation raises too. Version 0.2.0 does not report it. */
-  readonly index?: number;
+  /** The applied index, which a revocation raises too. */
+  readonly index: number;
   readonly term: number;
   /** The leader's slot, or 0 if the member knows no leader. */
   readonly leader: number;
@@ -40,7 +39,7 @@ export function encodePong(position: MemberPosition): string {
   return prefix + JSON.stringify(position);
 }
 
-/** Returns null for the bare "pong" of a member that runs version 0.1.0. */
+/** Returns null for a text that has no position. */
 export function decodePong(pong: string): MemberPosition | null {
   return pong.startsWith(prefix) ? (JSON.parse(pong.slice(prefix.length)) as MemberPosition) : null;
 }

@@ -52,9 +52,7 @@ export class MemberView {
 
   /** A near member also counts as behind if it lacks only entries that change no key. */
   isBehind(own: MemberPosition, other: MemberPosition): boolean {
-    if (this.isNear && own.index !== undefined && other.index !== undefined)
-      return own.index < other.index;
-    return own.revision < other.revision;
+    return this.isNear ? own.index < other.index : own.revision < other.revision;
   }
 
   /** A token bucket. It refuses only if another ping was sent within `pingSpacingMs`. */
@@ -104,7 +102,7 @@ export class GroupView {
     return best;
   }
 
-  /** Whether a majority of the voters responds. Members of version 0.1.0 do not name the voters. */
+  /** Whether a majority of the voters responds. Until one has named the voters, only the watched member counts. */
   isMajorityResponsive(watched: MemberView): boolean {
     const voters = this.best()?.position.voters;
     if (!voters) return watched.isResponsive;

@@ -60,7 +60,7 @@ const [expireTag, ttlPutTag] = [tagOf(expire), tagOf(ttlPut)];
 /**
  * Whether an entry has only fast-path commands, lease commands and single increments, from any caller. These
  * change nothing but memory, so a member can apply them again after a restart. From rules 18 on, it may also
- * have any transaction or idempotent command. Version 0.4.0 would stop its replay there.
+ * have any transaction or idempotent command.
  */
 export function hasOnlyReplayableCommands(data: Uint8Array): boolean {
   const { rulesVersion, commands } = decodeBatch(data);

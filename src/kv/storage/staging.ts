@@ -1,8 +1,7 @@
 /**
  * A second set of packed tables, which a received snapshot or a conversion fills while the first set serves.
  *
- * Renaming the tables puts them into service. The tables in use thus always have the same names, which are the
- * ones that version 0.1.0 reads after a rollback.
+ * Renaming the tables puts them into service. The tables in use thus always have the same names.
  */
 import type { Sql } from '../common/sql.ts';
 import { backlogTable } from './backlog.ts';

@@ -77,10 +77,7 @@ export class SlotClient {
     await querySlot(this.platform, slotOf(id), body);
   }
 
-  /**
-   * Notifies a member that its data is wrong. Returns whether it has stopped, which version 0.2.0
-   * does not do.
-   */
+  /** Notifies a member that its data is wrong. Returns whether it has stopped. */
   async stopDissenter(id: MemberId, revision: number): Promise<boolean> {
     const { groupId } = this.member.birth;
     const dissent = { incarnation: incarnationOf(id), revision: BigInt(revision) };
@@ -195,7 +192,7 @@ export class SlotClient {
       slotOf(id),
       toBinary(BirthQuestionSchema, query),
     );
-    // Version 0.5.0 ignores the succession.
+    // A member that still reports a group that was given up has not stopped yet.
     if (response?.state.case === 'record' && birth.givenUp.includes(response.state.value.groupId))
       return false;
     return response !== null && !isResponseFrom(response, birth.groupId, id);

@@ -132,7 +132,7 @@ export class Slowness {
       late.slowUntil = this.now() + keptMs;
   }
 
-  /** `commitMs` is 0 if the peer has measured nothing yet, or runs version 0.6.0. */
+  /** `commitMs` is 0 if the peer has measured nothing yet. */
   recordReport(peer: MemberId, commitMs: number): void {
     const now = this.now();
     if (commitMs > 0) this.reported.set(peer, { ms: commitMs, at: now });

@@ -1,6 +1,6 @@
 /**
  * Stops a member whose group a recovery has given up (consensus rule 23). It may have writes that the
- * new group lacks, so it keeps its data like a damaged member, and version 0.5.0 leaves it stopped too.
+ * new group lacks, so it keeps its data like a damaged member.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
 import {

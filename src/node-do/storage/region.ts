@@ -8,7 +8,7 @@
 import type { Sql } from '../../kv/common/sql.ts';
 import { creationHintTable, regionTable } from './schema.ts';
 
-/** A second row with this name marks the hint as unconfirmed. Version 0.3.0 reads only the first row. */
+/** A second row with this name marks the hint as unconfirmed. */
 const unconfirmed = 'unconfirmed';
 
 /** Does nothing if the object has saved a hint before. */

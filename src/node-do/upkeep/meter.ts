@@ -41,8 +41,7 @@ interface Day extends CountedDay {
   /** The part of `requests` that has been reported to the registry. */
   readonly told: number;
   /**
-   * The alarm was set for this day's nightly report. The row stores this as a negative `told`, which makes
-   * version 0.7.0 report the day and remove the mark, because that version does not keep the alarm.
+   * The alarm was set for this day's nightly report. The row stores this as a negative `told`.
    */
   readonly isNightly: boolean;
 }

@@ -27,8 +27,7 @@ export interface Report {
   /** The revision of the tenant's settings, or '' if it has none. */
   readonly settings: string;
   /**
-   * This leader has opened no snapshot since the report. The row stores this as a negative term, which makes
-   * version 0.7.0 replace the row, because that version does not record its snapshots here.
+   * This leader has opened no snapshot since the report. The row stores this as a negative term.
    */
   readonly isUnsaved: boolean;
 }

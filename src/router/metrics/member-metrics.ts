@@ -197,7 +197,6 @@ export function memberMetrics(
     members.flatMap((member): Sample[] => {
       const source = part(member);
       const value = source && (typeof read === 'function' ? read(source) : source[read]);
-      // A member that runs an older version does not report this value.
       return typeof value === 'boolean' || Number.isFinite(value)
         ? [[labelsOf(member), Number(value)]]
         : [];

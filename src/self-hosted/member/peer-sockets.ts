@@ -14,7 +14,7 @@ const keptCalls = 4;
 const periodMs = 1_000;
 /** The receiver closes an unused socket only if its sender could not. */
 const abandonedMs = 5_000;
-/** The delay after a refusal by a proxy, by older code, or by a node at its limit. */
+/** The delay after a refusal by a proxy, or by a node at its limit. */
 const refusedMs = 30_000;
 
 export interface RemotePeer {

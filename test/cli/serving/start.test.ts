@@ -36,13 +36,6 @@ it('MEMORY_BUDGET_BYTES is 256 MiB by default, and at least 32 MiB', () => {
     expect(() => budgetOf(invalid)).toThrow('at least 33554432');
 });
 
-it.each(['yes', 'a\u0001'])('HOURLY_REPORTS=%j is ignored with a warning', (HOURLY_REPORTS) => {
-  using warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  const { variables } = settingsFromEnvironment({ HOURLY_REPORTS });
-  expect(variables).not.toHaveProperty('HOURLY_REPORTS');
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('HOURLY_REPORTS')]]);
-});
-
 it('warns of an identity provider on a server that is open by default', () => {
   const provider = { JWT_KEYS: 'https://id.test', JWT_ISSUER: 'i', JWT_AUDIENCE: 'a' };
   const warningsOf = (env: Record<string, string>) => {

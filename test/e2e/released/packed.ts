@@ -3,7 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { brotliCompressSync, brotliDecompressSync, constants, gunzipSync } from 'node:zlib';
 
-/** Most recordings before 0.6.0 use gzip. */
+/** Recordings before 0.6.0 use gzip. */
 export function readRecording(name: string, directory = import.meta.dirname): Buffer {
   const path = join(directory, name);
   return existsSync(`${path}.br`)

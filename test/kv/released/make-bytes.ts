@@ -1,18 +1,20 @@
 /**
- * Records bytes-0.6.0.json.gz with the code of that release (8f5dc62), for released-bytes.test.ts.
+ * Records bytes-0.12.0.json.br with the code of that release (b486e2d4), for released-bytes.test.ts.
  *
- *   git worktree add --detach ../released 8f5dc62 && (cd ../released && npm install)
+ *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
  *   npx node test/kv/released/make-bytes.ts ../released
  */
-import { writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import { gzipSync } from 'node:zlib';
+import { resolve } from 'node:path';
+import { writeRecording } from '../../e2e/released/packed.ts';
 import { collectBytes } from './bytes.ts';
 
 const [, , checkout] = process.argv;
 if (!checkout) throw new Error('Usage: make-bytes.ts CHECKOUT');
-const { Fleet }: typeof import('../../sim/fleet.ts') = await import(
-  resolve(checkout, 'test/sim/fleet.ts')
-);
-const bytes = await collectBytes(Fleet);
-writeFileSync(join(import.meta.dirname, 'bytes-0.6.0.json.gz'), gzipSync(JSON.stringify(bytes)));
+const load = (path: string) => import(resolve(checkout, path));
+const { Fleet }: typeof import('../../sim/fleet.ts') = await load('test/sim/fleet.ts');
+
+// That release adopts rules 20 only when a command needs them, and today's code starts with them.
+const { Versions } = await load('src/node-do/peers/versions.ts');
+Versions.prototype.inUse = () => 20;
+
+writeRecording('bytes-0.12.0.json', JSON.stringify(await collectBytes(Fleet)), import.meta.dirname);

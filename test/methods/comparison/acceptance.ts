@@ -2,7 +2,6 @@
 import { type Condition, parseScenario, type Scenario } from './scenario.ts';
 
 export interface Accepted {
-  readonly releases: readonly string[];
   /** A scenario, with alternatives separated by `|`. A condition that it omits may have any value. */
   readonly when: string;
   /** Further conditions, if the first alternatives alone do not show the symptom. */

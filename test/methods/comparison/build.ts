@@ -100,9 +100,4 @@ export class Build {
   get isRecorded(): boolean {
     return this.version !== today;
   }
-
-  /** Whether this is that release or a later build. */
-  has(version: string): boolean {
-    return !this.isRecorded || this.version.localeCompare(version, 'en', { numeric: true }) >= 0;
-  }
 }

@@ -1,7 +1,5 @@
 /** Checks the comparison itself. `npm run test:releases` runs it on today's code. */
-import { spawnSync } from 'node:child_process';
-import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { connect } from '../../../client/index.ts';
 import { accepts, exampleOf } from './acceptance.ts';
 import { generate } from './generate.ts';
@@ -54,7 +52,7 @@ test('a recorded client is excused only for what it does on its own release', ()
 });
 
 test('an entry accepts only its own programs, conditions and symptom', () => {
-  const entry = { releases: [], when: 'put|get,fault=404|302', symptom: /hang/, reason: '' };
+  const entry = { when: 'put|get,fault=404|302', symptom: /hang/, reason: '' };
   const names = ['get,fault=302,link=slow', 'get,fault=502', 'put-once,fault=404'];
   expect(names.map((name) => accepts(entry, parseScenario(name), 'a hang'))).toEqual([
     true,
@@ -82,40 +80,4 @@ test('a method that nobody calls is reported', async () => {
     'client.db.lock().renew()',
     'client.db.run().put()',
   ]);
-});
-
-describe('version 0.8.0', { tags: 'nightly', timeout: 900_000 }, () => {
-  function compareWith(release: string) {
-    const args = [
-      '--release',
-      release,
-      '--candidate',
-      '0.8.0',
-      '--only',
-      '^(update|watch|http-put)$',
-    ];
-    return spawnSync(process.execPath, [join(import.meta.dirname, 'main.ts'), ...args], {
-      encoding: 'utf8',
-    });
-  }
-
-  test('does not differ from itself', () => {
-    expect(compareWith('0.8.0')).toMatchObject({
-      status: 0,
-      stdout: expect.stringMatching(/^Compared/),
-    });
-  });
-
-  test('has five known faults, which the generated scenarios find', () => {
-    const { status, stdout } = compareWith('0.7.0');
-    expect(status).toBe(1);
-    for (const fault of [
-      /update,credential=api-tokens,\S+: applied twice/,
-      /watch,fault=404,lasts=route: .* became a hang/,
-      /http-put,size=large,past=restored,settings=standalone,router=new,client=new: a success became 503/,
-      /update,rival=yes,timeout=call-2s,link=slow: a success became precondition-failed/,
-      /update,past=\S+,headers=dropped,\S+: a success became tenant-replaced/,
-    ])
-      expect(stdout).toMatch(fault);
-  });
 });

@@ -144,9 +144,6 @@ export class Comparison {
       ),
       step: space.step.slice(0, length),
       size: String(run).includes('sized') ? space.size : ['small'],
-      opening: space.opening.filter(
-        (name) => this.release.has('0.8.0') || !/grant|store-id/.test(name),
-      ),
     };
   }
 }

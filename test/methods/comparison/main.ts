@@ -1,20 +1,18 @@
-/** `npm run test:releases` compares today's code with a recorded release (README.md). */
+/** `npm run test:releases` compares today's code with the last release (README.md). */
 import { parseArgs } from 'node:util';
-import { releases } from '../../support/released-worker.ts';
+import { lastRelease } from '../../support/released-worker.ts';
 import { accepts, exampleOf } from './acceptance.ts';
 import { accepted } from './accepted.ts';
 import { Build, today } from './build.ts';
 import { baseOf, Comparison, type Pair, simplestFirst } from './comparison.ts';
 import { MethodTracker } from './methods.ts';
-import { programOf, programs } from './programs/index.ts';
+import { programs } from './programs/index.ts';
 import { type Result, run } from './run.ts';
 import { conditionsOf, nameOf, parseScenario, type Scenario } from './scenario.ts';
 import { installSockets } from './sockets.ts';
 
 const usage = `Usage: npm run test:releases -- [OPTION…]
 
-  --release VERSION    The release to compare with, from 0.7.0 on (default: the latest)
-  --candidate VERSION  Another release, to check instead of today's code
   --only REGEXP        Run only the programs whose names match
   --percent N          Run only this share of the scenarios (default: 100)
   --seed N             Choose other scenarios with the same coverage (default: 1)
@@ -25,8 +23,6 @@ const text = (fallback: string) => ({ type: 'string', default: fallback }) as co
 function readOptions() {
   const { values } = parseArgs({
     options: {
-      release: text(releases.at(-1) as string),
-      candidate: text(today),
       only: text(''),
       percent: text('100'),
       seed: text('1'),
@@ -80,37 +76,25 @@ async function* findingsIn(comparison: Comparison, pairs: Pair[], open: (pair: P
 
 /** Yields a description of each failure. */
 async function* check(options: ReturnType<typeof readOptions>): AsyncGenerator<string> {
-  const [release, candidate] = [new Build(options.release), new Build(options.candidate)];
+  const [release, candidate] = [new Build(lastRelease), new Build(today)];
   const comparison = new Comparison(release, candidate);
-  const entries = accepted.filter(
-    (entry) => !candidate.isRecorded && entry.releases.includes(release.version),
-  );
   const open = ({ scenario, symptoms }: Pair) =>
-    symptoms.filter((symptom) => !entries.some((entry) => accepts(entry, scenario, symptom)));
+    symptoms.filter((symptom) => !accepted.some((entry) => accepts(entry, scenario, symptom)));
   const resultsOf = ({ before, after }: Pair) =>
     `  ${release.version}: ${describe(before)}\n  ${candidate.version}: ${describe(after)}`;
-  const command = `npm run test:releases -- --release ${release.version} --candidate ${candidate.version}`;
-  const replayOf = ({ scenario }: Pair) => `  replay: ${command} --replay ${nameOf(scenario)}`;
+  const replayOf = ({ scenario }: Pair) =>
+    `  replay: npm run test:releases -- --replay ${nameOf(scenario)}`;
 
   if (options.replay) {
     const pair = await comparison.compare(parseScenario(options.replay), traceOf);
     console.log(`\n${resultsOf(pair)}`);
     return yield* open(pair);
   }
-  const matching = Object.keys(programs).filter((name) => name.match(options.only));
-  if (matching.length === 0) throw new Error(`no program matches ${options.only}`);
-  const chosen = matching.filter((name) => {
-    const { since = '0' } = programOf(name);
-    if (!release.has(since))
-      console.log(
-        `Skipped ${name}: it needs version ${since}, and the release is ${release.version}.`,
-      );
-    return release.has(since);
-  });
-  if (chosen.length === 0) throw new Error(`no matching program runs on ${release.version}`);
-  if (!options.only && !candidate.isRecorded)
+  const chosen = Object.keys(programs).filter((name) => name.match(options.only));
+  if (chosen.length === 0) throw new Error(`no program matches ${options.only}`);
+  if (!options.only)
     for (const method of await uncalledMethods(candidate)) yield `no program calls ${method}`;
-  for (const entry of entries) {
+  for (const entry of accepted) {
     const pair = await comparison.compare(exampleOf(entry));
     if (!pair.symptoms.some((symptom) => entry.symptom.test(symptom)))
       yield `accepted.ts is outdated: ${entry.when} does not show ${entry.symptom}\n${replayOf(pair)}`;

@@ -39,7 +39,7 @@ export async function idempotencyMarkOf(
   }
   const bytes = typeof body === 'string' ? encoder.encode(body) : body;
   const user = claimedUser(credentials);
-  // The seconds since the first attempt. Version 0.7.0 would refuse a parameter, and CORS a new header.
+  // The seconds since the first attempt. A header of its own would have to be allowed by CORS.
   const age = preferenceOf(request, 'resend-age', /^\d+(\.\d+)?/);
   return {
     firstSentMs: age ? steadyMs() - 1_000 * Math.min(Number(age), ageSecondsMax) : undefined,

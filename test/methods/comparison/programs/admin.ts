@@ -34,7 +34,7 @@ export const admin = {
     },
   ),
   ...group(
-    { only, since: '0.8.0' },
+    { only },
     {
       async 'admin-erase'({ admin }) {
         const { tenants } = admin();

@@ -51,7 +51,7 @@ const watches = group(
 );
 
 const liveValues = group(
-  { only: { rival: ['no'] }, since: '0.12.0' },
+  { only: { rival: ['no'] } },
   {
     async live({ db, change }) {
       const initial = await db.live({ prefix: 'c/' }, { limit: 2 }).load();

@@ -96,7 +96,7 @@ const writes = group(
 );
 
 const payments = group(
-  { since: '0.8.0' },
+  {},
   {
     payment: ({ db, write }) =>
       write(
@@ -109,7 +109,7 @@ const payments = group(
 );
 
 const procedures = group(
-  { since: '0.12.0' },
+  {},
   {
     procedure({ db, library, write }) {
       const add = library.procedure('add', async (tx, { by }: { by: number }) => {

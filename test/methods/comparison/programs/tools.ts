@@ -31,8 +31,6 @@ export type Run = (tools: Tools) => Promise<unknown>;
 
 export interface Program {
   readonly run: Run;
-  /** The first release that can run the program. */
-  readonly since?: string;
   /** Narrows the conditions. The first values must let the program succeed. */
   readonly only?: Choices;
   /** Holds what the program wants until `hold` returns. Any other rival writes `k` just after the program has used it. */

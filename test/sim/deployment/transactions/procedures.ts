@@ -1,7 +1,7 @@
-/** Runs the random callbacks as procedures, at leaders that may be too old for them. */
+/** Runs the random callbacks as procedures, at leaders that may lack them. */
 import { type Client, type Duration, procedure } from '../../../../client/index.ts';
 import type { Planner } from '../../../../src/common/protocol/procedures.ts';
-import { commitRulesVersion } from '../../../../src/kv/common/rules-versions.ts';
+import { baseRulesVersion } from '../../../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../../../src/node-do/platform.ts';
 import { plannersOf } from '../../../../src/router/procedures/planners.ts';
 import type { Cluster } from '../../cluster.ts';
@@ -16,9 +16,9 @@ const planner = plannersOf([random]).values().next().value as Planner;
 /** A planner calls the function before it first awaits anything. */
 let isAtLeader = false;
 
-const oldCode = { ...thisCode, rules: commitRulesVersion - 1 };
+const oldCode = { ...thisCode, rules: baseRulesVersion };
 
-/** The versions of a group's members. An old one has neither rules 20 nor procedures. */
+/** The versions of a group's members. An old one has the last release's rules, and lacks the procedure. */
 export class Versions {
   private readonly group: Cluster;
   private readonly old = new Set<number>();
@@ -36,7 +36,7 @@ export class Versions {
     group.plannerOf = ({ slot }) => (this.old.has(slot) ? undefined : atLeader);
   }
 
-  /** Upgrades a member or rolls it back, even if the tenant has adopted rules 20. */
+  /** Upgrades a member or rolls it back. */
   change(slot: number): void {
     if (!this.old.delete(slot)) this.old.add(slot);
     this.group.stop(slot, 'deployment');
