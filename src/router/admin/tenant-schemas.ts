@@ -70,7 +70,9 @@ const clusterIdRule = 'must be an unsigned 64-bit number in decimal';
 
 export const replaceBody = v.optional(
   requestObject({
-    id: v.optional(v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the ID of a tenant'))),
+    id: v.exactOptional(
+      v.pipe(v.string(), v.regex(/^[a-z0-9_-]{1,63}$/, 'must be the ID of a tenant')),
+    ),
     if_empty: v.optional(v.boolean(), false),
     migration: v.optional(
       requestObject({

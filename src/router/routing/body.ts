@@ -13,11 +13,9 @@ import { Refusal } from './problems.ts';
 /** In base64 the largest message grows by a third. */
 const bodyBytesMax = 2 * maxMessageBytes;
 
-/** An empty body is validated as `undefined`, and so is `null` in place of an optional body. */
+/** An empty body is validated as `undefined`. */
 export function parseBody<Output>(text: string, schema: v.GenericSchema<unknown, Output>): Output {
-  const trimmed = text.trim();
-  const isUnset = trimmed === '' || (trimmed === 'null' && schema.type === 'optional');
-  return isUnset ? validate(undefined, schema) : parseJson(text, schema);
+  return text.trim() === '' ? validate(undefined, schema) : parseJson(text, schema);
 }
 
 export function parseJson<Output>(text: string, schema: v.GenericSchema<unknown, Output>): Output {

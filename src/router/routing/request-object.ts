@@ -1,25 +1,38 @@
 /** The schema of an object in a request. Go and Jackson write an unset field as null. */
 import * as v from 'valibot';
 
-/** A null that was computed by mistake must not lift these limits, so it is rejected. */
-const limits: ReadonlySet<string> = new Set([
-  'min',
-  'max',
-  'ttl',
-  'start',
+/**
+ * Omitting one of these fields lifts a limit or a guard, or makes a choice that cannot be undone. A
+ * null that was computed by mistake must not do that, so it is rejected. For a name that is a guard
+ * only in some requests, use `v.exactOptional` there.
+ */
+const guards: ReadonlySet<string> = new Set([
+  'all_or_nothing',
+  'at',
+  'by',
+  'deployment',
+  'dry_run',
   'end',
+  'if_empty',
+  'jurisdiction',
+  'link',
+  'max',
+  'min',
   'prefixes',
+  'start',
+  'tenant_id',
+  'ttl',
   'unchanged_since',
 ]);
 
 /**
  * Rejects unknown fields, and reads null like a missing value in each optional field that is not a
- * limit. The output has no additional nulls, so its type stays that of `entries`.
+ * guard. The output has no additional nulls, so its type stays that of `entries`.
  */
 export function requestObject<const Entries extends v.ObjectEntries>(entries: Entries) {
   const lenient = Object.entries(entries).map(([name, schema]) => [
     name,
-    isOptional(schema) && !limits.has(name) ? withNullAsUnset(schema) : schema,
+    isOptional(schema) && !guards.has(name) ? withNullAsUnset(schema) : schema,
   ]);
   return v.strictObject(Object.fromEntries(lenient) as Entries);
 }

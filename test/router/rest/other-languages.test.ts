@@ -99,25 +99,36 @@ describe('null', () => {
     return [...own, ...inner.flatMap(refusing)];
   }
 
-  test('is accepted in every optional field, except for limits and in a PATCH', () => {
+  test('is accepted in every optional field, except for guards and in a PATCH', () => {
     const names = all.flatMap(({ method, body }) =>
       body && method !== 'PATCH' ? refusing(schemaOf(body, 'input', '')) : [],
     );
     expect(new Set(names)).toEqual(
-      new Set(['min', 'max', 'ttl', 'start', 'end', 'prefixes', 'unchanged_since']),
+      new Set([
+        ...['min', 'max', 'ttl', 'start', 'end', 'prefixes', 'unchanged_since', 'all_or_nothing'],
+        ...[
+          'at',
+          'by',
+          'deployment',
+          'dry_run',
+          'id',
+          'if_empty',
+          'jurisdiction',
+          'link',
+          'tenant_id',
+        ],
+      ]),
     );
   });
 
   test('means unset', async () => {
     const put = { type: 'put', key: 'a', value: '1', lease: null, prev: null, encoding: null };
     const get = { type: 'get', key: 'a', revision: null };
-    const txn = { compare: null, else: null, all_or_nothing: null, tenant_id: null };
+    const txn = { compare: null, else: null };
     // biome-ignore lint/suspicious/noThenProperty: the field's name in the API
     expect(await call('POST', 'txn', { ...txn, then: [put, get] })).toMatchObject({
       results: [{ type: 'put' }, { item: { value: '1', lease: null } }],
     });
-    expect(await call('POST', 'increment/a', { by: null })).toMatchObject({ value: 2 });
-    expect(await call('POST', 'increment/a', null)).toMatchObject({ value: 3 });
     expect(await call('POST', 'leases', { ttl: 60, id: null })).toMatchObject({ ttl: 60 });
     const lock = { wait: null, lease: null, queue: null, owner: null };
     expect(await call('POST', 'locks/l', lock)).toHaveProperty('token');
@@ -129,6 +140,10 @@ describe('null', () => {
     ['increment/a', { ttl: null }, 'ttl'],
     ['txn', { else: [{ type: 'delete', start: 'a', end: null }] }, 'else.0.end'],
     ['txn', { else: [{ type: 'delete', start: null, end: 'b' }] }, 'else.0.start'],
+    ['increment/a', { by: null }, 'by'],
+    ['txn', { all_or_nothing: null }, 'all_or_nothing'],
+    ['txn', { tenant_id: null }, 'tenant_id'],
+    ['tokens', { scope: 'admin', link: null }, 'link'],
     ['txn', { comapre: null }, 'comapre'],
     ['tokens', { scope: 'read', prefixes: null }, 'prefixes'],
   ])('is rejected by %s in %j', async (path, body, field) => {
@@ -138,18 +153,27 @@ describe('null', () => {
     });
   });
 
-  test('lifts the guards that the reference names', { tags: ['long'] }, () =>
+  test('lifts no guard', { tags: ['long'] }, () =>
     simulated(async ({ api, direct }) => {
       const { revision } = await direct.put('a', 'first');
       await direct.put('a', 'second');
-      await api('POST', '/v1/revert', { prefix: 'a', at: revision, dry_run: null });
-      expect((await direct.get('a'))?.text()).toBe('first');
       await api('PUT', '/admin/tenants/acme', { size: 1 });
       await api('PUT', '/t/acme/v1/kv/a', {});
-      await api('POST', '/admin/tenants/acme/replace', { if_empty: null, id: null });
-      expect(await api('GET', '/t/acme/v1/kv/a')).toMatchObject({ status: 404 });
+      for (const [method, path, body] of [
+        ['POST', '/v1/revert', { prefix: 'a', at: revision, dry_run: null }],
+        ['POST', '/admin/tenants/acme/replace', { if_empty: null }],
+        ['POST', '/admin/tenants/acme/replace', { id: null }],
+        ['PUT', '/admin/tenants/eu', { jurisdiction: null }],
+      ] as const)
+        expect(await api(method, path, body), path).toMatchObject({ status: 400 });
+      expect((await direct.get('a'))?.text()).toBe('second');
+      expect(await api('GET', '/t/acme/v1/kv/a')).toMatchObject({ status: 200 });
     }),
   );
+
+  test('is rejected as a whole body', async () => {
+    expect(await call('POST', 'increment/a', null)).toMatchObject({ code: 'bad-request' });
+  });
 
   test('selects no keys', async () => {
     const body = { else: [{ type: 'delete', key: null, prefix: null }] };
@@ -166,8 +190,7 @@ describe('null', () => {
 
   test('gives a new tenant the default settings', { tags: ['long'] }, () =>
     simulated(async ({ api }) => {
-      const names =
-        'size regions replicas local_reads jurisdiction labels quota_bytes history adopt';
+      const names = 'size regions replicas local_reads labels quota_bytes history adopt';
       const nulls = Object.fromEntries(names.split(' ').map((name) => [name, null]));
       const settingsOf = async (name: string, body: object) => {
         const { status, json } = await api('PUT', `/admin/tenants/${name}`, body);
