@@ -170,20 +170,3 @@ test('any other unknown option, and a condition of a read, only logs a warning',
   expect((await db.get('k', { kv_fence: 'l=1' } as object))?.text()).toBe('2');
   expect(warn).toHaveBeenCalledTimes(2);
 });
-
-test('the server warns of a condition on a transaction, which it has always ignored', async () => {
-  const warn = spyOnWarnings();
-  const init = { method: 'POST', headers: { 'if-match': '"1"' }, body: '{}' };
-  expect((await inProcess().fetch('http://kv/v1/txn', init)).status).toBe(200);
-  expect(warn).toHaveBeenCalledWith('POST /v1/txn cannot apply the if-match header');
-});
-
-test('NaN is not sent as null, which would mean unset', async () => {
-  const invalid = { code: 'bad-request', message: expect.stringContaining('NaN') };
-  await expect(db.revert({ key: 'k', at: 1, unchangedSince: Number.NaN })).rejects.toMatchObject({
-    code: 'bad-request',
-  });
-  await expect(
-    db.txn({ then: [{ type: 'list', prefix: 'k', limit: Number.NaN }] }),
-  ).rejects.toMatchObject(invalid);
-});

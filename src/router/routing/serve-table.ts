@@ -2,7 +2,6 @@
 
 import { StorageError } from '../../backup/files.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
-import { warnOnce } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { RegistryError } from '../../control/registry.ts';
 import { SourceError, TenantError } from '../../control/tenants/errors.ts';
@@ -113,10 +112,12 @@ function refuseTrailingSlash({ path, query }: Site): void {
 const revisionHeaders = ['if-match', 'if-none-match'] as const;
 
 function refuseHeaders({ headers }: Request, route: Route): void {
-  // Released versions accept these headers everywhere, so they are not refused.
   for (const name of route.method === 'GET' ? [] : revisionHeaders)
     if (!route.headers?.includes(name) && headers.has(name))
-      warnOnce(`${route.method} ${route.path} cannot apply the ${name} header`);
+      throw new Refusal(
+        'bad-request',
+        `this route cannot apply the ${name} header; remove it, and put a condition on keys into compare of /v1/txn or unchanged_since of /v1/revert`,
+      );
   for (const name of meaningfulHeaders) {
     if (!route.headers?.includes(name) && headers.has(name))
       throw new Refusal('bad-request', `this route does not support the ${name} header`);

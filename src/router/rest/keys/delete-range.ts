@@ -27,12 +27,6 @@ export async function deleteRange(
 ): Promise<Response> {
   const interval = intervalOf(query);
   const { headers } = call.request;
-  if (headers.has('if-match') || headers.has('if-none-match')) {
-    throw new Refusal(
-      'bad-request',
-      'conditional headers apply to a single key; use POST /v1/txn to compare a range',
-    );
-  }
   if (query.dry_run) {
     if (headers.has('idempotency-key')) {
       throw new Refusal('bad-request', 'Idempotency-Key cannot be used with dry_run');
