@@ -81,6 +81,34 @@ describe('a cursor is short, whatever the key', () => {
   });
 });
 
+describe.each([
+  ['/v1/kv?prefix=&', 'desc', 'asc', ['b', 'a']],
+  ['/v1/kv?prefix=&', 'asc', 'desc', ['b', 'c']],
+  ['/v1/changes?', 'asc', 'desc', ['b', 'c']],
+])('a cursor of %s with the order %s', (path, order, other, rest) => {
+  async function nextPage(query: string) {
+    for (const key of 'abc') await put(key);
+    const first = await app.request(`${path}limit=1&order=${order}`, {}, fake.env);
+    const { next_cursor } = (await first.json()) as ListPage;
+    return app.request(`${path}cursor=${next_cursor}${query}`, {}, fake.env);
+  }
+
+  test('continues in that order', async () => {
+    expect((await (await nextPage('')).text()).match(/(?<="key":")\w/g)).toEqual(rest);
+  });
+
+  test('refuses the other order', async () => {
+    expect((await nextPage(`&order=${other}`)).status).toBe(400);
+  });
+});
+
+test('a cursor of 0.12.0, which has no order, continues in the requested one', async () => {
+  await put('a', 'b', 'c');
+  const cursor = Buffer.from('key.2.3.62').toString('base64url');
+  const response = await app.request(`/v1/kv?prefix=&order=desc&cursor=${cursor}`, {}, fake.env);
+  expect(await response.json()).toMatchObject({ items: [{ key: 'a' }], count: 3 });
+});
+
 test('a cursor from an earlier release still works, however long its key', async () => {
   await put('a', `${long}1`, `${long}2`, 'z');
   const hex = Buffer.from(`${long}1`).toString('hex');

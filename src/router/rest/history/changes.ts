@@ -33,13 +33,14 @@ import {
 import { pointInTimeParam, pointInTimeRange } from '../../routing/point-in-time.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { withPrefix } from '../keys/interval.ts';
+import { orderOf } from '../list/cursor.ts';
 import { eventOf, namedKeys } from '../watch/watch-events.ts';
 
 const defaultLimit = 100;
 const limitMax = 1_000;
 
 interface ChangesCursor {
-  readonly descending: boolean;
+  readonly order: 'asc' | 'desc';
   readonly from: number;
   readonly to: number;
   readonly revision: number;
@@ -59,7 +60,7 @@ function readCursor(text: string): ChangesCursor {
   if (order === undefined)
     throw new Refusal('bad-request', 'invalid cursor; pass next_cursor from the previous page');
   const [from = 0, to = 0, revision = 0, sub = 0] = numbers.map(Number);
-  return { descending: order === 'desc', from, to, revision, sub };
+  return { order: order === 'desc' ? 'desc' : 'asc', from, to, revision, sub };
 }
 
 export const changesQuery = {
@@ -108,7 +109,7 @@ function requestOf(query: ChangesQuery): ReadChanges {
   const isNamed = [key, key64, prefix, start, end].some((given) => given !== null);
   const request = create(ReadChangesSchema, {
     ...(isNamed ? namedKeys(query) : withPrefix(new Uint8Array())),
-    descending: cursor?.descending ?? query.order !== 'asc',
+    descending: orderOf(query.order, cursor?.order) !== 'asc',
     limit: query.limit ?? defaultLimit,
     keysOnly: query.keys_only,
   });

@@ -6,6 +6,9 @@
  * A cursor is the base64url of `{kind}.{revision}.{count}.{key as hex}`. A forged cursor gives
  * access to nothing that its client may not read anyway.
  *
+ * A cursor of the kind `key` also carries its order, as one zero before the count for `asc`, and two
+ * for `desc`. A router of 0.12.0 reads those as part of the number, and writes none.
+ *
  * A cursor also appears in the `Link` header, whose size clients limit. A long key is therefore
  * replaced by `{beginning}.{revision that wrote the key}.{hash}`, and the next request looks the
  * key up first. The key still exists, because the list is read at a fixed revision.
@@ -34,10 +37,15 @@ const keyBytesMax = 256;
  */
 export type CursorKind = 'key' | 'level' | 'search';
 
+type Order = keyof typeof orderMarks;
+
+const orderMarks = { asc: '0', desc: '00' } as const;
+
 interface Pinned {
   readonly kind: CursorKind;
   readonly revision: number;
   readonly count: number;
+  readonly order?: Order | undefined;
 }
 
 export interface Cursor extends Pinned {
@@ -57,15 +65,16 @@ export interface ParsedCursor extends Pinned {
 
 const encoder = new TextEncoder();
 const cursorPattern =
-  /^(key|level|search)\.([1-9]\d{0,15})\.(\d{1,16})\.((?:[\da-f]{2})+)(?:\.([1-9]\d{0,15})\.([\da-f]{32}))?$/;
+  /^(key|level|search)\.([1-9]\d{0,15})\.(0{0,2})(\d{1,16})\.((?:[\da-f]{2})+)(?:\.([1-9]\d{0,15})\.([\da-f]{32}))?$/;
 
 /** `last`: the last key that the page has listed. */
 export async function encodeCursor(
-  { kind, revision, count, key }: Cursor,
+  { kind, revision, count, order, key }: Cursor,
   last: KeyValue,
 ): Promise<string> {
   const position = key.length <= keyBytesMax ? toHex(key) : await fingerprintOf(last);
-  return base64Encode(encoder.encode(`${kind}.${revision}.${count}.${position}`), 'url');
+  const mark = order ? orderMarks[order] : '';
+  return base64Encode(encoder.encode(`${kind}.${revision}.${mark}${count}.${position}`), 'url');
 }
 
 async function fingerprintOf({ key, modRevision }: KeyValue): Promise<string> {
@@ -81,7 +90,7 @@ export const cursor: Param<ParsedCursor | null> = {
 
 function readCursor(bytes: Uint8Array): ParsedCursor {
   const match = cursorPattern.exec(utf8Text(bytes) ?? '');
-  const [, kind, revision, count, key, modRevision, hash] = match ?? [];
+  const [, kind, revision, mark, count, key, modRevision, hash] = match ?? [];
   if (kind === undefined || revision === undefined || key === undefined) {
     throw new Refusal('bad-request', 'invalid cursor; pass next_cursor from the previous page');
   }
@@ -90,13 +99,21 @@ function readCursor(bytes: Uint8Array): ParsedCursor {
     kind: kind as CursorKind,
     revision: Number(revision),
     count: Number(count),
+    order: (['asc', 'desc'] as const).find((order) => orderMarks[order] === mark),
     position: hash
       ? { beginning, modRevision: Number(modRevision), hash: fromHex(hash) }
       : beginning,
   };
 }
 
-/** The key that a mark means, among those of the list. */
+/** Returns the order of a page. Refuses one that differs from the order of its cursor. */
+export function orderOf(requested: Order | null, ofCursor: Order | undefined): Order | null {
+  if (requested && ofCursor && requested !== ofCursor)
+    throw new Refusal('bad-request', `the cursor belongs to a list with order=${ofCursor}`);
+  return ofCursor ?? requested;
+}
+
+/** The key that a fingerprint means, among those of the list. */
 export async function findByFingerprint(
   call: Call,
   interval: Interval,

@@ -29,6 +29,7 @@ import {
   cursor,
   encodeCursor,
   findByFingerprint,
+  orderOf,
   type ParsedCursor,
 } from './cursor.ts';
 import { levelOf, listWithDelimiter } from './delimiter.ts';
@@ -87,10 +88,11 @@ async function listKeys(call: Call, query: ListQuery): Promise<Response> {
   const revision = query.cursor?.revision ?? query.revision ?? data.revision;
   const count = query.cursor?.count ?? data.message.count;
   const last = items.at(-1)?.kv;
+  const order = query.descending ? 'desc' : 'asc';
   // Only a list sorted by key can continue after a key.
   const next =
     more && last !== undefined && query.sort === 'key'
-      ? await encodeCursor({ kind: 'key', revision, count, key: last.key }, last)
+      ? await encodeCursor({ kind: 'key', revision, count, order, key: last.key }, last)
       : null;
   const page = { items, prefixes: null, more, count, revision, next };
   return pageResponse(call, query, page, data.headers);
@@ -176,7 +178,7 @@ async function readQuery(call: Call, params: QueryOf<typeof listQuery>): Promise
     valueBytes: params.value_bytes,
     withCounts: params.counts,
     sort,
-    descending: params.order === 'desc',
+    descending: orderOf(params.order, cursor?.order) === 'desc',
     options,
     minModRevision: params.min_mod_revision ?? 0,
   };
