@@ -250,7 +250,7 @@ describe.each([false, true])('with strict: %s', (strict) => {
       break;
     }
     expect((await db.config('', { maxAge: '1s' })).get('n')).toBe(5);
-    await db.revert({ prefix: '', at: revision });
+    await db.revert({ start: '\0', at: revision });
     expect(await db.get('once')).toBeNull();
     expect(warn).not.toHaveBeenCalled();
   });

@@ -207,7 +207,9 @@ describe('keys', () => {
       ['gett', 'a'],
       ['--nonsense'],
       ['completion', 'tcsh'],
-      ['get', 'a', '--revision', 'x'],
+      ['del', '--prefix', ''],
+      ['del', '--all', '--prefix', 'x/'],
+      ['revert', '--prefix', '', '--at', '1'],
       ['check', '--errors', '200%'],
       ['del', '--prefix', 'x/', '--prefix', 'y/'],
       ['tenants', 'get', '..'],
@@ -292,6 +294,7 @@ describe('keys', () => {
     await run(['put', 'back/a', 'three']);
     expect(await run(back)).toMatchObject({ code: 1 });
     expect(await run(['revert', '--at', then])).toMatchObject({ code: 2 });
+    expect(await run(['revert', '--all', '--at', then, '--dry-run'])).toMatchObject({ code: 0 });
     const headers = { authorization: 'Bearer sesame' };
     await fetch(`${server.url}/v1/kv/back%2Fz%FF`, { method: 'PUT', headers, body: 'x' });
     const binary = ['revert', '--prefix', 'back/z', '--at', then, '--dry-run'];

@@ -181,7 +181,7 @@ describe('a write with an idempotency key', () => {
   test.each([
     ['GET', '/v1/kv/a'],
     ['GET', '/v1/kv?prefix='],
-    ['DELETE', '/v1/kv?prefix=&dry_run=1'],
+    ['DELETE', '/v1/kv?prefix=a&dry_run=1'],
     ['POST', '/v1/compact'],
     ['PUT', '/v1/members'],
     ['GET', '/v1/status'],

@@ -692,8 +692,8 @@ describe('a range delete', () => {
     expect([status, json]).toEqual([200, { deleted: 2, revision: 6 }]);
     expect(await remainingKeys()).toEqual(['a', 'c']);
     expect((await call('DELETE', '/v1/kv?start=b')).json).toEqual({ deleted: 1, revision: 7 });
-    expect((await call('DELETE', '/v1/kv?prefix=')).json).toEqual({ deleted: 1, revision: 8 });
-    expect((await call('DELETE', '/v1/kv?prefix=')).json).toEqual({ deleted: 0, revision: 8 });
+    expect((await call('DELETE', '/v1/kv?start=%00')).json).toEqual({ deleted: 1, revision: 8 });
+    expect((await call('DELETE', '/v1/kv?start=%00')).json).toEqual({ deleted: 0, revision: 8 });
   });
 
   test('with dry_run counts the keys without deleting them', async () => {
@@ -719,7 +719,7 @@ describe('a range delete', () => {
 
   test('rejects preconditions, because a range has no single revision', async () => {
     for (const name of ['if-match', 'if-none-match']) {
-      const bad = await call('DELETE', '/v1/kv?prefix=', { headers: { [name]: '*' } });
+      const bad = await call('DELETE', '/v1/kv?start=%00', { headers: { [name]: '*' } });
       expect([bad.status, bad.json.code]).toEqual([400, 'bad-request']);
     }
     expect(await remainingKeys()).toHaveLength(4);

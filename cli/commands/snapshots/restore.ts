@@ -166,7 +166,7 @@ async function upload(
 /** The tenant exists by now, so the error must explain how to continue. */
 async function revert(connection: Connection, at: string): Promise<void> {
   const send = (force?: true) =>
-    requestJson(connection, 'POST', '/v1/revert', { at, prefix: '', force });
+    requestJson(connection, 'POST', '/v1/revert', { at, start: '\0', force });
   try {
     const { warning } = await send().catch((error) => {
       if (error.code !== 'move-unfinished') throw error;
@@ -177,7 +177,7 @@ async function revert(connection: Connection, at: string): Promise<void> {
     if (warning) warn(String(warning));
   } catch (error) {
     console.error(
-      "the snapshot was restored, but reverting to --at failed; run `quorate revert --prefix '' --at TIME` with a token for the new tenant",
+      'the snapshot was restored, but reverting to --at failed; run `quorate revert --all --at TIME` with a token for the new tenant',
     );
     throw error;
   }

@@ -54,7 +54,8 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   only: 'Return only this type of event',
   name: 'The name of the key',
   order: 'The sort order',
-  prefix: 'Select all keys with this prefix. An empty prefix selects every key',
+  prefix:
+    'Select all keys with this prefix. An empty prefix selects every key, but a delete refuses it',
   production: 'Include whether the tenant has the label `production`',
   prev: 'Include the previous item',
   progress: 'Send the current revision every ten minutes while the watch is idle',

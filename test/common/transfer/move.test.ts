@@ -265,9 +265,11 @@ it.each(seedsFor(3))(
       range = random.pick(['', 'n', 'ns/', 'ns/a/', `ns/${random.pick(names)}`]),
     ) {
       const stored = await db.list({ prefix }, { at });
-      const result = await db.revert({ prefix: range, at }).catch((error) => {
-        expect(error.code).toBe('move-unfinished');
-      });
+      const result = await db
+        .revert({ ...(range ? { prefix: range } : { start: '\0' }), at })
+        .catch((error) => {
+          expect(error.code).toBe('move-unfinished');
+        });
       reverts[result ? 'applied' : 'refused'] += 1;
       if (!result) return;
       hasEnded = (await db.get('ns/\0move/ended')) !== null;
@@ -333,7 +335,7 @@ it('refuses only the reverts that could lose moved keys', { tags: ['long'] }, as
   await move();
   destination = '';
   const end = (await db.get('ns/\0move/ended'))?.revision ?? 0;
-  for (const range of [{ prefix: '' }, { key: 'ns/f/a' }, { start: 'ns/f' }, { end: 'ns/g' }]) {
+  for (const range of [{ start: '\0' }, { key: 'ns/f/a' }, { start: 'ns/f' }, { end: 'ns/g' }]) {
     await expect(db.revert({ ...range, at: 1 })).rejects.toMatchObject(refused);
     expect((await db.revert({ ...range, at: 1, dryRun: true })).warning).toContain('--force');
     await db.revert({ ...range, at: end });
@@ -386,7 +388,7 @@ it('reverts a key and its marker together, but neither alone', async () => {
 it('reverts a whole tenant past the end key only without the fallback', async () => {
   old.set('a', { value: 'old' });
   await move();
-  const request = { prefix: '', at: ((await db.get('ns/\0move/ended'))?.revision ?? 0) - 1 };
+  const request = { start: '\0', at: ((await db.get('ns/\0move/ended'))?.revision ?? 0) - 1 };
   await expect(db.revert(request)).rejects.toThrow('--force');
   destination = '';
   expect((await db.revert(request)).warning).toContain('ended at revision');
@@ -502,7 +504,7 @@ it('finds an abandoned move behind a large folder', { tags: ['long'] }, async ()
   await kv.put('a', 'new');
   destination = '';
   expect(await warnings()).toContain('read as missing');
-  await expect(db.revert({ prefix: '', at: 1 })).rejects.toThrow('read as missing');
+  await expect(db.revert({ start: '\0', at: 1 })).rejects.toThrow('read as missing');
 });
 
 it('names differing keys before it copies, and never overwrites a marked one', async () => {

@@ -180,7 +180,7 @@ describe('a clone', { tags: 'long' }, () => {
     ).toBe(201);
     for (const value of ['one', 'two']) await adminRequest('PUT', '/t/source/v1/kv/a', value);
     await adminRequest('PUT', '/t/source/v1/kv/large', 'x'.repeat(1_000_000));
-    await adminRequest('DELETE', '/t/source/v1/kv?prefix=');
+    await adminRequest('DELETE', '/t/source/v1/kv?start=%00');
     const created = await clone({ as: 'copied', at: 3, labels: { of: 'source' } });
     const record = { state: 'active', size: 3, quota_bytes: 2_000_000, labels: { of: 'source' } };
     expect([created.status, await created.json()]).toMatchObject([201, record]);

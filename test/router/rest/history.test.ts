@@ -240,10 +240,10 @@ describe('a revert', () => {
 
   test.each([
     [{ at: 4 }, 'range-required'],
-    [{ at: 'noon', prefix: '' }, 'bad-request'],
-    [{ at: 99, prefix: '' }, 'future-revision'],
-    [{ at: '2025-12-21', prefix: '' }, 'bad-request'],
-    [{ prefix: '' }, 'bad-request'],
+    [{ at: 'noon', prefix: 'a' }, 'bad-request'],
+    [{ at: 99, prefix: 'a' }, 'future-revision'],
+    [{ at: '2025-12-21', prefix: 'a' }, 'bad-request'],
+    [{ prefix: 'a' }, 'bad-request'],
   ])('%j is refused: %s', async (body, code) => {
     expect(await revert(body)).toMatchObject({ code });
   });

@@ -26,7 +26,8 @@ const timeout = '60s';
  */
 export async function revert(target: Target, undoneRevision?: number): Promise<boolean> {
   const client = clientOf(target.tenant);
-  const request = { prefix: nameToBytes(target.path), at: target.at, timeout } as const;
+  const range = target.path === '' ? { start: '\0' } : { prefix: nameToBytes(target.path) };
+  const request = { ...range, at: target.at, timeout } as const;
   const preview = await client
     .revert({ ...request, dryRun: true })
     .catch((error) => notifyError(error, 'Could not preview the revert'));

@@ -1,6 +1,6 @@
 /**
  * POST /v1/revert: restores the keys of a range to an earlier state. A request that specifies no
- * keys is rejected, and `"prefix": ""` selects every key.
+ * keys is rejected, and so is an empty `prefix` or `start`.
  *
  * The router never retries an unknown outcome, but a client may, because reverted keys need no
  * change. With `unchanged_since`, a retry cannot undo what others have written in between.
@@ -24,7 +24,7 @@ import { Refusal } from '../../routing/problems.ts';
 import { requestObject } from '../../routing/request-object.ts';
 import { keyText } from '../keys/item.ts';
 import { keysOf } from '../keys/txn.ts';
-import { encoding, key, range, revision } from '../keys/txn-schema.ts';
+import { encoding, key, revision, writtenRange } from '../keys/txn-schema.ts';
 import {
   prefixesChangedSince,
   readMoves,
@@ -37,7 +37,7 @@ import { coversMove, harmsMove } from './revert-guard.ts';
 export const revertBody = requestObject({
   at: v.union([v.string(), revision]),
   key: v.optional(key),
-  ...range,
+  ...writtenRange,
   encoding,
   dry_run: v.optional(v.boolean(), false),
   unchanged_since: v.optional(revision),

@@ -1,6 +1,6 @@
 /**
  * DELETE /v1/kv with a prefix or a range: deletes all of its keys in one revision. A request that
- * names no keys is refused; `prefix=` names every key.
+ * names no keys is refused, and so is an empty `prefix` or `start`.
  */
 import { create } from '@bufbuild/protobuf';
 import { checkDelete } from '../../../common/etcd/checks.ts';
@@ -16,7 +16,7 @@ import { bytes, flag, type QueryOf, timeout } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { sendWrite } from './fence.ts';
 import { idempotencyMarkOf } from './idempotency.ts';
-import { intervalOf } from './interval.ts';
+import { emptyBoundRule, intervalOf } from './interval.ts';
 
 export const deleteRangeQuery = { dry_run: flag, end: bytes, prefix: bytes, start: bytes, timeout };
 
@@ -25,6 +25,8 @@ export async function deleteRange(
   call: Call,
   query: QueryOf<typeof deleteRangeQuery>,
 ): Promise<Response> {
+  for (const name of ['prefix', 'start'] as const)
+    if (query[name]?.length === 0) throw new Refusal('bad-request', `${name}: ${emptyBoundRule}`);
   const interval = intervalOf(query);
   const { headers } = call.request;
   if (query.dry_run) {

@@ -20,6 +20,10 @@ interface NamedRange {
 
 const zero = new Uint8Array(1);
 
+/** Why a delete or a revert refuses an empty `prefix` or `start`, which an unset variable would produce. */
+export const emptyBoundRule =
+  'must not be empty in a delete or revert; to select from the first key, set start to a zero byte (%00 in a URL, "\\u0000" in JSON)';
+
 /**
  * Rejects a query that specifies no range, because even the whole key space must be selected
  * explicitly.
@@ -34,7 +38,7 @@ export function intervalOf({ prefix, start, end }: NamedRange): Interval {
   if (start === null && end === null) {
     throw new Refusal(
       'range-required',
-      'specify prefix, or start and end; an empty prefix selects every key',
+      'specify prefix, or start and end; to select every key, set start to %00',
     );
   }
   return between(start, end);
