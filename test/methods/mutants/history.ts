@@ -56,7 +56,7 @@ export const historyMutants: readonly Mutant[] = [
     within: 'tenantToCreate',
     find: 'default_history: undefined,',
     replace: '',
-    foundBy: 'a restored tenant compacts only if',
+    foundBy: 'a restored copy compacts only if',
   },
   {
     rule: 20,
