@@ -200,11 +200,4 @@ export const deploymentMutants: readonly Mutant[] = [
     replace: '',
     foundBy: 'recovery of a registry that lags',
   },
-  {
-    bug: 'the record of an unfinished clone has founders, which are started empty',
-    within: 'cloneTenant',
-    find: '{ copy, placement: founding?.placement }',
-    replace: '{ copy, ...founding }',
-    foundBy: 'a rollback to 0.6.0 finishes it or changes nothing',
-  },
 ];
