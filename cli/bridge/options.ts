@@ -78,6 +78,8 @@ export class BadOptions extends Error {
 export function readOptions(args: readonly string[], env: NodeJS.ProcessEnv): Options | 'help' {
   const values = parse(args);
   if (values.help) return 'help';
+  if (values.tenant?.trim() === '')
+    throw new BadOptions('--tenant is empty; give it a value, or omit the flag to serve default');
   const notify = values.watchProgressNotifyInterval;
   return {
     target: {
@@ -177,7 +179,7 @@ function targetsOf(
   { QUORATE_TARGET }: NodeJS.ProcessEnv,
 ): Pick<Target, 'url' | 'otherUrls' | 'tls'> {
   const source = values.target ? '--target' : 'QUORATE_TARGET';
-  const list = values.target?.join() ?? (QUORATE_TARGET?.trim() || defaultTarget);
+  const list = values.target?.join() ?? QUORATE_TARGET ?? defaultTarget;
   const urlOf = (text: string) => checked(() => originOf(source, text.trim(), defaultTarget));
   const urls = new Set(list.split(',').map(urlOf));
   const [url = '', ...otherUrls] = urls;

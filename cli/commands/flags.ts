@@ -45,9 +45,6 @@ export function repeated(value: string, earlier: readonly string[] = []): readon
   return [...earlier, value];
 }
 
-/**
- * Warns about input that has no effect. It is not an error, so scripts that pass it keep working.
- */
 export function warn(message: string): void {
   console.error(`warning: ${message}`);
 }

@@ -4,7 +4,13 @@ import type { Command } from 'commander';
 import { QuorateError } from '../../client/index.ts';
 import { StorageError } from '../../src/backup/files.ts';
 import { KeyError } from '../../src/backup/keys.ts';
-import { type Connection, connectionOf, flagsOf, withConnection } from './connection.ts';
+import {
+  type Connection,
+  connectionOf,
+  flagsOf,
+  refuseEmptyTargets,
+  withConnection,
+} from './connection.ts';
 import { isDiskFault, outputLostExitCode } from './output.ts';
 import { hasMissedTenants } from './requests.ts';
 
@@ -64,6 +70,7 @@ export async function runCommand(
 ): Promise<void> {
   try {
     refuseInvalidUtf8(command);
+    refuseEmptyTargets(command);
     const code = await work(command);
     process.exitCode = typeof code === 'number' ? code : 0;
   } catch (error) {

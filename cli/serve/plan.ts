@@ -98,6 +98,8 @@ const hasTls = ([first]: readonly Address[]) => first?.isSecure === true;
 
 /** Also reads the certificates and the data directory, and prints warnings. Throws if anything is invalid. */
 export function planServer(flags: Flags, speaksGrpc: boolean): Plan {
+  if (flags.dataDir === '')
+    throw new Error('--data-dir is empty; give it a value, or omit the flag to use the default');
   const named = flags.dataDir === undefined ? {} : { DATA_DIR: flags.dataDir };
   const env: NodeJS.ProcessEnv = { ...process.env, ...named, ...settingsIn({ ...flags }) };
   const settings = settingsFromEnvironment(env);

@@ -218,10 +218,29 @@ describe('keys', () => {
       expect([wrong, (await run(wrong)).code]).toEqual([wrong, 2]);
   });
 
-  it('accepts the empty and extreme values that 0.1.0 accepted, and warns about the empty ones', async () => {
+  it('refuses an empty flag or variable that selects a target', async () => {
+    await run(['put', 'target/a', '1']);
+    const del = ['del', '--prefix', 'target/'];
+    for (const [name, words, env] of [
+      ['--tenant', [...del, '--tenant', ''], {}],
+      ['--server', ['--server', ' ', ...del], {}],
+      ['--token', [...del, '--token', ''], {}],
+      ['QUORATE_TENANT', del, { QUORATE_TENANT: '' }],
+      ['QUORATE_URL', del, { QUORATE_URL: '' }],
+      ['--id', ['tenants', 'delete', 'default', '--purge', '--id', ''], {}],
+    ] as const)
+      expect(await run([...words], '', env)).toMatchObject({
+        code: 2,
+        errors: expect.stringContaining(`${name} is empty`),
+      });
+    const overridden = await run([...del, '--tenant', 'default'], '', { QUORATE_TENANT: '' });
+    expect(overridden.out).toBe('1\n');
+  });
+
+  it('accepts other empty and extreme values, and warns about the empty ones', async () => {
     const warned = (text: string) => ({ code: 0, errors: expect.stringContaining(text) });
-    const put = ['put', 'lenient', '1', '--ttl', '31536000000ms', '--tenant', '', '--server', ''];
-    expect(await run(put)).toMatchObject(warned('--tenant is empty'));
+    const put = ['put', 'lenient', '1', '--ttl', '31536000000ms'];
+    expect(await run(put)).toMatchObject({ code: 0 });
     expect(await run(['log', '--limit', '0'])).toMatchObject(warned('--limit 0'));
     const usage = ['tenants', 'usage', '--from', '', '--timeout', '0s'];
     expect(await run(usage)).toMatchObject(warned('--from is empty'));
@@ -601,7 +620,7 @@ describe('operators', () => {
 
 describe('login', () => {
   it('stores the server and token in a private file, and sends the token to no other server', async () => {
-    const clean = { QUORATE_URL: '', QUORATE_TOKEN: '' };
+    const clean = { QUORATE_URL: undefined, QUORATE_TOKEN: '' };
     expect((await run(['login', server.url, '--token', '-'], 'wrong', clean)).code).toBe(3);
     expect((await run(['login', server.url, '--token', '-'], 'sesame\n', clean)).code).toBe(0);
     expect(statSync(login).mode & 0o777).toBe(0o600);
@@ -650,7 +669,7 @@ describe('certificates', () => {
     const plain = await run(['get', 'secret', '--server', server.url.replace('http', 'https')]);
     expect([plain.code, plain.errors]).toEqual([4, expect.stringContaining('does not use TLS')]);
     expect(await run(['get', 'secret', '--cacert', '/nowhere'], '', at)).toMatchObject({ code: 2 });
-    const none = { QUORATE_URL: '', QUORATE_TOKEN: '' };
+    const none = { QUORATE_URL: undefined, QUORATE_TOKEN: '' };
     expect((await run(['login', at.QUORATE_URL, '--token', 'sesame', ...all], '', none)).code).toBe(
       0,
     );

@@ -56,6 +56,8 @@ describe('several targets', () => {
     });
     expect(read('a', '--target', 'http://c:1')).toMatchObject({ target: { url: 'http://c:1' } });
     expect(() => read('a')).toThrow('Invalid QUORATE_TARGET a');
+    expect(() => read('')).toThrow('Invalid QUORATE_TARGET');
+    expect(() => read('http://a:1', '--tenant', '')).toThrow('--tenant is empty');
   });
 });
 
