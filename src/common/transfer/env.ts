@@ -33,23 +33,32 @@ const escapes: Readonly<Record<string, string>> = {
 };
 const literalAdvice = 'to keep the value as it is, put it in single quotes';
 
-export function readEnv({ bytes, name }: Source): Contents {
+/** If the format was `guessed` from the content, the file may be a properties or INI file instead. */
+export function readEnv({ bytes, name }: Source, format: 'named' | 'guessed'): Contents {
   const text = decodeUtf8(bytes).replace(/\r\n?/g, '\n');
+  const isInDoubt = format === 'guessed' && !/^export[ \t]/m.test(text);
   return {
     *records() {
       for (const { 0: line, groups = {}, index } of text.matchAll(statement))
         if (!line.startsWith('#'))
           yield {
-            parse: () => parseStatement(groups),
+            parse: () => parseStatement(groups, isInDoubt),
             locate: (message) => `${name}:${text.slice(0, index).split('\n').length}: ${message}`,
           };
     },
   };
 }
 
-function parseStatement({ name, quoted, rest = '' }: Partial<Record<string, string>>): Entry {
+function parseStatement(
+  { name, quoted, rest = '' }: Partial<Record<string, string>>,
+  isInDoubt: boolean,
+): Entry {
   if (name === undefined)
     throw new EntryError('expected NAME=value, or a comment that starts with #');
+  if (isInDoubt && quoted === undefined && /\\|\s[#;]/.test(rest))
+    throw new EntryError(
+      'properties, INI and .env files read a backslash, # or ; differently; if this is a .env file, choose the format "env", or else convert it to JSON or YAML',
+    );
   if (quoted === undefined) return plainEntry(name, parseUnquoted(rest));
   if (!/^(\s+#|\s*$)/.test(rest))
     throw new EntryError('a quote is missing, or there is text after the closing quote');

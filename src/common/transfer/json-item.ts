@@ -77,7 +77,9 @@ export function parseItem(fields: Fields, warn: Warn): Entry {
     warn('imported keys get new revisions and versions; only a snapshot keeps them');
   // Quorate's own lists have revisions too, but they name their encoding.
   if (fields.mod_revision && fields.encoding === undefined && fields.base64 === undefined)
-    warn(`keys and values from etcdctl stay in base64; ${etcdAdvice}`);
+    throw new EntryError(
+      `this looks like an item from etcdctl, which is in base64; ${etcdAdvice}, or set "encoding" and "key_encoding"`,
+    );
   return { key, value, metadata: fields.metadata, ...parseExpiry(fields) };
 }
 

@@ -31,7 +31,7 @@ export function readJson(source: Source, given: Format | undefined): Contents {
   const { warn } = source;
   const root = JsonNode.rootOf(source);
   if (root.type === 'scalar') throw new Error(root.locate('expected a JSON object or array'));
-  const format = given ?? detectFormat(root, warn);
+  const format = given ?? detectFormat(root);
   if (root.type === 'array') {
     if (format === 'json') throw new Error(root.locate('expected an object, not an array'));
     return itemsIn(root, warn);
@@ -48,14 +48,16 @@ export function readJson(source: Source, given: Format | undefined): Contents {
   });
 }
 
-function detectFormat(root: JsonNode, warn: Warn): Format {
+function detectFormat(root: JsonNode): Format {
   if (root.type === 'array') return 'workers-kv';
   let isBulkGet: boolean | undefined;
   let itemFields = 0;
   for (const [name, node] of root.children()) {
     if (name === 'items' && node.type === 'array') return 'quorate';
-    if (name === 'kvs' && node.type === 'array')
-      warn(`"kvs" is imported as a single key; ${etcdAdvice}`);
+    if (isFromEtcdctl(name, node))
+      throw new Error(
+        root.locate(`this looks like etcdctl's output; ${etcdAdvice}; ${plainAdvice}`),
+      );
     if (name === 'key' || name === 'value') itemFields += 1;
     if (isBulkGet !== false) isBulkGet = node.type === 'object' && isBulkGetResult(node);
   }
@@ -68,6 +70,13 @@ function detectFormat(root: JsonNode, warn: Warn): Format {
       'if this is the output of `wrangler kv bulk get`, choose the format "workers-kv"; to store the objects as JSON, choose "json"',
     ),
   );
+}
+
+/** A response without keys has only its header. */
+function isFromEtcdctl(name: string, node: JsonNode): boolean {
+  if (name === 'kvs') return node.type === 'array';
+  if (name !== 'header' || node.type !== 'object') return false;
+  return Array.from(node.children()).some(([field]) => field === 'cluster_id');
 }
 
 function isBulkGetResult(node: JsonNode): boolean {
@@ -89,7 +98,12 @@ function readExport(root: JsonNode, warn: Warn): Contents {
       );
   }
   if (items?.type !== 'array') throw new Error(root.locate(`no "items" array; ${plainAdvice}`));
-  if (header.cursor || header.next_cursor) warn('the file is only one page of a longer list');
+  if (header.cursor || header.next_cursor || header.more)
+    throw new Error(
+      root.locate(
+        'the file is only one page of a longer list; create it with `quorate export`, or keep only "items" to import this page',
+      ),
+    );
   try {
     const prefix = decodeField('prefix', header.prefix ?? '', header.prefix_encoding);
     return { ...itemsIn(items, warn), prefix };

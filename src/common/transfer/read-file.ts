@@ -85,8 +85,13 @@ function contentsOf(source: Source, format: Format | undefined): Contents {
   // An empty file is usually the output of a command that failed.
   if (source.bytes.every((byte) => byte <= 0x20))
     throw new Error(`${source.name}:1: the file is empty`);
-  const syntax = format ?? syntaxOfName(source.name) ?? syntaxOfContent(source.bytes);
-  if (syntax === 'env') return readEnv(source);
+  if (!format && /\.(properties|ini)$/i.test(source.name))
+    throw new Error(
+      `${source.name}:1: properties and INI files are not supported; convert the file to JSON or YAML, or choose the format "env" if it has that syntax`,
+    );
+  const named = format ?? syntaxOfName(source.name);
+  const syntax = named ?? syntaxOfContent(source.bytes);
+  if (syntax === 'env') return readEnv(source, named ? 'named' : 'guessed');
   return syntax === 'yaml' ? readYaml(source) : readJson(source, format);
 }
 

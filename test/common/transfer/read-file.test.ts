@@ -164,15 +164,33 @@ it('keeps the entries of a file of several megabytes, and yields them again', ()
 
 const etcdItem = { key: 'YQ==', create_revision: 2, mod_revision: 2, version: 1, value: 'Yg==' };
 
+const etcdOutput = JSON.stringify({ header: { revision: 2 }, kvs: [etcdItem], count: 1 });
+
 it.each([
-  [{ header: { revision: 2 }, kvs: [etcdItem], count: 1 }, 3, true],
-  [[etcdItem], 1, true],
-  [[{ ...etcdItem, encoding: 'utf8' }], 1, false],
-  [{ kvs: 'a string' }, 1, false],
-])("imports %j, and warns only of etcdctl's output", (content, count, warns) => {
-  const file = readKeyFile(Buffer.from(JSON.stringify(content)), 'f');
-  expect([...file.entries()]).toHaveLength(count);
-  expect([...file.warnings].join().includes('quorate migrate')).toBe(warns);
+  ['f', etcdOutput, 'quorate migrate'],
+  ['f', '{"header": {"cluster_id": 1}}', 'quorate migrate'],
+  ['f', JSON.stringify([etcdItem]), 'quorate migrate'],
+  ['f', '{"items": [], "next_cursor": "x"}', 'quorate export'],
+  ['f', '{"items": [], "cursor": "x"}', 'quorate export'],
+  ['f', '{"items": [], "next_cursor": null, "more": true}', 'quorate export'],
+  ['shop.properties', 'name="shop"', 'convert'],
+  ['shop.INI', 'host=db1', 'convert'],
+  ['stdin', 'city=Malm\\u00f6', 'convert'],
+  ['stdin', 'slogan=We are # 1', 'convert'],
+  ['shop.cfg', 'host=db1 ; the primary', 'convert'],
+])('refuses %s with %s, which it would misread', (name, text, remedy) => {
+  expect(() => readKeyFile(Buffer.from(text), name)).toThrow(remedy);
+});
+
+it.each([
+  ['f', etcdOutput, 'json', 3],
+  ['f', JSON.stringify([{ ...etcdItem, encoding: 'utf8' }]), undefined, 1],
+  ['f', '{"kvs": "a string", "header": {"title": "Shop"}}', undefined, 2],
+  ['f', '{"items": [], "next_cursor": null, "more": false}', undefined, 0],
+  ['stdin', "PORT=8080\nFOLDER='D:\\shop' # quoted", undefined, 2],
+  ['shop.ini', 'FOLDER=D:\\shop', 'env', 1],
+] as const)('imports %s with %s in the format %s', (name, text, format, count) => {
+  expect(readKeyFile(Buffer.from(text), name, { format }).count).toBe(count);
 });
 
 it("reads Consul's export, whose values are base64", () => {
