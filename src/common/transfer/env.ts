@@ -102,12 +102,23 @@ export const envWriter = (warn: Warn): Writer => ({
         'a name in a .env file may have only letters, digits, "_", "." and "-"; remove the folder with --prefix',
       );
     if (value.includes('\0')) throw new EntryError('a .env file cannot hold a zero byte');
-    if (/^[\w.,:/@+=-]*$/.test(value)) return `${name}=${value}\n`;
-    if (!/['\r]/.test(value)) return `${name}='${value}'\n`;
+    // zsh expands an unquoted = at the start, or after a colon.
+    if (/^[\w.,:/@+=-]*$/.test(value) && !/(^|:)=/.test(value)) return `${name}=${value}\n`;
+    const quote = /['\r]/.test(value) ? '"' : "'";
     // A shell that sources the file would run a command after an unescaped $ or backtick.
-    const escaped = value.replace(/["\\$`]/g, '\\$&').replaceAll('\r', '\\r');
-    if (escaped !== value)
+    const spelled =
+      quote === "'" ? value : value.replace(/["\\$`]/g, '\\$&').replaceAll('\r', '\\r');
+    const endsInBackslash = value.endsWith('\\');
+    if (spelled !== value)
       warn(`${name} needs backslash escapes, which dotenv or a shell may read differently`);
-    return `${name}="${escaped}"\n`;
+    else if (value.includes('$'))
+      warn(`${name} has a $, which Wrangler and dotenv-expand expand even in quotes`);
+    else if (endsInBackslash)
+      warn(`${name} ends with a backslash, which some programs read as an escape`);
+    // dotenv would end the value at a quote in a later line. A quote in this comment prevents that.
+    const comment = endsInBackslash
+      ? ` # The backslash does not escape the ${quote} after it.`
+      : '';
+    return `${name}=${quote}${spelled}${quote}${comment}\n`;
   },
 });

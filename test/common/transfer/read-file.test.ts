@@ -132,6 +132,20 @@ it('escapes commands in a .env file, and warns that programs disagree about esca
   expect(warnings).toEqual([expect.stringContaining('A needs backslash escapes')]);
 });
 
+it.each([
+  ['=total', "A='=total'\n", false],
+  ['a:=b', "A='a:=b'\n", false],
+  ['YWI=', 'A=YWI=\n', false],
+  ['D:\\shop\\logs', "A='D:\\shop\\logs'\n", false],
+  ['k7$mile9', "A='k7$mile9'\n", true],
+  ['D:\\shop\\', "A='D:\\shop\\' # The backslash does not escape the ' after it.\n", true],
+])('writes %s to a .env file, and names it if some programs misread it', (value, line, warns) => {
+  const warnings: string[] = [];
+  const { format } = envWriter((message) => warnings.push(message));
+  expect(format({ key: Buffer.from('A'), value: Buffer.from(value) })).toBe(line);
+  expect(warnings).toEqual(warns ? [expect.stringMatching(/^A /)] : []);
+});
+
 it("stores YAML's booleans as JSON, at any depth", () => {
   const file = 'a: False\nb: TRUE\nc: "False"\nd: fAlse\ne: [False, fAlse]\nf: 1E3\n';
   expect(read(file).join(' ')).toBe('a=false b=true c=False d=fAlse e=[false,"fAlse"] f=1E3');
