@@ -79,16 +79,39 @@ export async function warnOfImplicitTenants(connection: Connection): Promise<voi
     );
 }
 
-/** Warns of each move from Workers KV that had not ended at that time. */
-export async function warnOfMoves(to: Endpoint, at?: string | number, prefix: Key = '') {
+/** Describes each move from Workers KV that had not ended at that time. */
+async function unfinishedMoves(to: Endpoint, at?: string | number, prefix: Key = '') {
   const path = `/v1/moves?${[rangeQuery({ prefix }), queryOf({ at })].filter(Boolean).join('&')}`;
-  const { moves = [] } = await requestJson<V1['moves']>(to, 'GET', path).catch((error) => {
+  const { moves } = await requestJson<V1['moves']>(to, 'GET', path).catch((error) => {
     // A token may not cover the keys, and the tenant may not exist.
-    if (![401, 403, 404].includes(error.status))
-      warn(`could not check for an unfinished move from Workers KV: ${error.message}`);
-    return { moves: [] };
+    if ([401, 403, 404].includes(error.status)) return { moves: [] };
+    throw error;
   });
-  for (const { detail } of moves) warn(detail);
+  return moves.map(({ detail }) => detail);
+}
+
+export async function warnOfMoves(to: Endpoint, at?: string | number, prefix?: Key) {
+  const moves = await unfinishedMoves(to, at, prefix).catch((error) => [
+    `could not check for an unfinished move from Workers KV: ${error.message}`,
+  ]);
+  for (const move of moves) warn(move);
+}
+
+export const allowIncompleteHelp = 'save the file even if a move from Workers KV has uncopied keys';
+
+/** Call it before the keys are read, because a move that ends in between would go unnoticed. */
+export async function requireAllKeys(
+  to: Endpoint,
+  {
+    at,
+    allowIncomplete,
+  }: { readonly at?: string | number | undefined; readonly allowIncomplete?: true },
+  prefix?: Key,
+): Promise<void> {
+  if (allowIncomplete) return warnOfMoves(to, at, prefix);
+  const [move] = await unfinishedMoves(to, at, prefix);
+  if (move)
+    throw new Error(`${move}. To save the file without those keys, pass --allow-incomplete`);
 }
 
 const incomplete = new WeakSet<Connection>();

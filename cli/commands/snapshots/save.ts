@@ -13,7 +13,7 @@ import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
-import { warnOfMoves } from '../requests.ts';
+import { allowIncompleteHelp, requireAllKeys } from '../requests.ts';
 import { defineAction } from '../run.ts';
 import {
   interruptedDownload,
@@ -40,7 +40,8 @@ export function defineSnapshot(program: Command): void {
       .option(
         '--root-password <password>',
         'with --format etcd, the password that root will have in etcd (- for stdin)',
-      ),
+      )
+      .option('--allow-incomplete', allowIncompleteHelp),
     'quorate snapshot acme.snapshot --tenant acme',
     snapshot,
   );
@@ -50,6 +51,7 @@ interface Flags {
   readonly at?: string;
   readonly format: 'quorate' | 'etcd';
   readonly rootPassword?: string;
+  readonly allowIncomplete?: true;
 }
 
 async function snapshot(connection: Connection, file: string, flags: Flags): Promise<void> {
@@ -64,8 +66,8 @@ async function snapshot(connection: Connection, file: string, flags: Flags): Pro
     await (isRegular
       ? saveSnapshot(source, file)
       : pipeline(source.content, file === '-' ? process.stdout : createWriteStream(file)));
-    await warnOfMoves(connection, at ?? source.revision);
   };
+  await requireAllKeys(connection, flags);
   const taken = await openSnapshot(connection, at);
   if (format === 'quorate') {
     await write(taken);

@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 import { formatLabels } from '../../../src/common/transfer/formats.ts';
 import { onePrefix } from '../flags.ts';
 import { momentHelp } from '../history.ts';
+import { allowIncompleteHelp } from '../requests.ts';
 import { defineAction } from '../run.ts';
 import type { ExportFlags } from './export.ts';
 import type { ImportFlags } from './import.ts';
@@ -39,7 +40,8 @@ export function defineTransfer(program: Command): void {
       .addOption(formatOption('file format; by default quorate, except for .yaml and .env files'))
       .option('--prefix <text>', 'export only the keys with this prefix', prefixBytes)
       .option('--at <time>', `export the keys as of ${momentHelp}`)
-      .option('--values-only', 'omit expiry and metadata'),
+      .option('--values-only', 'omit expiry and metadata')
+      .option('--allow-incomplete', allowIncompleteHelp),
     'quorate export keys.json --prefix config/',
     async (connection, file: string | undefined, flags: ExportFlags) =>
       (await import('./export.ts')).exportKeys(connection, file ?? '-', flags),

@@ -8,10 +8,10 @@ import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { writeOutput } from '../output.ts';
-import { warnOfMoves } from '../requests.ts';
+import { requireAllKeys } from '../requests.ts';
 import { ProgressLine } from '../snapshots/progress.ts';
 
-export type ExportFlags = Partial<ExportOptions>;
+export type ExportFlags = Partial<ExportOptions> & { readonly allowIncomplete?: true };
 
 export async function exportKeys(
   connection: Connection,
@@ -24,6 +24,7 @@ export async function exportKeys(
   limitYoungGeneration();
   const syntax = syntaxOfName(path) ?? 'json';
   const { format = syntax === 'json' ? 'quorate' : syntax, prefix = new Uint8Array() } = flags;
+  await requireAllKeys(connection, flags, prefix);
   const job = new Export(db, { ...flags, tenant: login.tenant, format, prefix });
   if (path === '-') for await (const chunk of job.chunks()) await writeOutput(chunk);
   else {
@@ -32,7 +33,6 @@ export async function exportKeys(
   }
   const { count, revision, warnings } = job;
   for (const warning of warnings) warn(warning);
-  await warnOfMoves(connection, revision, prefix);
   if (isJson && path !== '-') console.log(JSON.stringify({ count, revision }));
   else console.error(`exported ${count} ${count === 1 ? 'key' : 'keys'} at revision ${revision}`);
 }

@@ -16,6 +16,7 @@ import { Table } from '../../shared/table.tsx';
 import { clockTime, count, pluralize, size } from '../../shared/text.ts';
 import { notify, notifyError } from '../../shared/toasts.tsx';
 import { useRegions } from '../deployment/nodes.tsx';
+import { mayDownload } from '../keys/state/moves.ts';
 import { ChangeRegions, MoveProgress } from '../tenants/regions.tsx';
 import { ChangeReplicas } from '../tenants/replicas.tsx';
 import { MemberDiagram } from './diagram.tsx';
@@ -224,6 +225,7 @@ function Changes({ changes }: { readonly changes: readonly MemberEvent[] }): JSX
 async function download(tenant: string): Promise<void> {
   const base = baseOf(tenant);
   try {
+    if (!(await mayDownload(tenant))) return;
     const options = { method: 'POST', body: { scope: 'snapshot' } };
     const { ticket } = await call<V1['ticket']>(`${base}/v1/tickets`, options);
     const href = `${base}/v1/snapshot?ticket=${encodeURIComponent(ticket)}`;

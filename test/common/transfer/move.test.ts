@@ -118,7 +118,7 @@ const storedKeys = async () => (await db.list({ prefix })).items.map(({ key }) =
 
 const revision = async () => (await db.list({ prefix }, { limit: 1 })).revision;
 
-/** Returns what `status`, `export` and `snapshot` print. */
+/** Returns what `status` prints. */
 async function warnings(at?: number): Promise<string> {
   output = [];
   await warnOfMoves({ calls: callsTo(serviceFor(passOn), { token: 'secret' }) }, at);

@@ -2,10 +2,21 @@
 import type { V1 } from '../../../../src/common/responses/v1.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import { baseOf, call } from '../../../core/service.ts';
+import { confirmAction } from '../../../shared/confirm.tsx';
 import { percentEncode } from './wire.ts';
 
 export async function moveWarnings(tenant: string, path: string, at?: number): Promise<string[]> {
   const query = `prefix=${percentEncode(nameToBytes(path))}${at ? `&at=${at}` : ''}`;
   const { moves } = await call<V1['moves']>(`${baseOf(tenant)}/v1/moves?${query}`);
   return moves.map(({ detail }) => detail);
+}
+
+/** Returns true if a download will have all keys, or if the user accepts that it won't. */
+export async function mayDownload(tenant: string, path = '', at?: number): Promise<boolean> {
+  const [move] = await moveWarnings(tenant, path, at);
+  if (move === undefined) return true;
+  return confirmAction({
+    action: 'Download an incomplete file',
+    detail: `Keys will be missing: ${move}.`,
+  });
 }

@@ -3,9 +3,10 @@ import { Export } from '../../../../src/common/transfer/export.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { notify } from '../../../shared/toasts.tsx';
-import { moveWarnings } from '../state/moves.ts';
+import { mayDownload } from '../state/moves.ts';
 
 export async function download(tenant: string, path: string, at: number | null): Promise<void> {
+  if (!(await mayDownload(tenant, path, at ?? undefined))) return;
   const job = new Export(clientOf(tenant), {
     tenant,
     prefix: nameToBytes(path),
@@ -23,6 +24,5 @@ export async function download(tenant: string, path: string, at: number | null):
     .replace(/[^\w.-]/g, '_')}.json`;
   link.click();
   URL.revokeObjectURL(url);
-  const moves = await moveWarnings(tenant, path, job.revision).catch(() => []);
-  for (const warning of [...job.warnings, ...moves]) notify({ text: `Warning: ${warning}.` });
+  for (const warning of job.warnings) notify({ text: `Warning: ${warning}.` });
 }
