@@ -38,6 +38,13 @@ test.each([
 });
 
 test.each([
+  ['DELETE', 'kv?prefix=&dry_run=1', undefined],
+  ['POST', 'revert', { at: 1, prefix: '', dry_run: true }],
+])('%s %s %j only reads, so it is accepted', async (method, path, body) => {
+  expect(await call(method, path, body)).toMatchObject({ deleted: 1, dry_run: true });
+});
+
+test.each([
   ['DELETE', 'kv?start=%00', undefined],
   ['POST', 'txn', { then: [{ type: 'delete', start: '\0' }] }],
   ['POST', 'revert', { at: 1, start: '\0' }],

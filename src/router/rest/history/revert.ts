@@ -22,9 +22,10 @@ import {
 import { requirePointInTime } from '../../routing/point-in-time.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { requestObject } from '../../routing/request-object.ts';
+import { refuseEmptyBounds } from '../keys/interval.ts';
 import { keyText } from '../keys/item.ts';
 import { keysOf } from '../keys/txn.ts';
-import { encoding, key, revision, writtenRange } from '../keys/txn-schema.ts';
+import { encoding, key, range, revision } from '../keys/txn-schema.ts';
 import {
   prefixesChangedSince,
   readMoves,
@@ -37,7 +38,7 @@ import { coversMove, harmsMove } from './revert-guard.ts';
 export const revertBody = requestObject({
   at: v.union([v.string(), revision]),
   key: v.optional(key),
-  ...writtenRange,
+  ...range,
   encoding,
   dry_run: v.optional(v.boolean(), false),
   unchanged_since: v.optional(revision),
@@ -54,6 +55,7 @@ export async function revert(
   body: v.InferOutput<typeof revertBody>,
 ): Promise<Response> {
   const at = requirePointInTime(body.at);
+  if (!body.dry_run) refuseEmptyBounds(body);
   const keys = keysOf(body);
   const target = await sourceRevisionOf(call, at);
   const value = {

@@ -16,7 +16,7 @@ import { bytes, flag, type QueryOf, timeout } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { sendWrite } from './fence.ts';
 import { idempotencyMarkOf } from './idempotency.ts';
-import { emptyBoundRule, intervalOf } from './interval.ts';
+import { intervalOf, refuseEmptyBounds } from './interval.ts';
 
 export const deleteRangeQuery = { dry_run: flag, end: bytes, prefix: bytes, start: bytes, timeout };
 
@@ -25,8 +25,7 @@ export async function deleteRange(
   call: Call,
   query: QueryOf<typeof deleteRangeQuery>,
 ): Promise<Response> {
-  for (const name of ['prefix', 'start'] as const)
-    if (query[name]?.length === 0) throw new Refusal('bad-request', `${name}: ${emptyBoundRule}`);
+  if (!query.dry_run) refuseEmptyBounds(query);
   const interval = intervalOf(query);
   const { headers } = call.request;
   if (query.dry_run) {

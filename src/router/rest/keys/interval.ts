@@ -20,9 +20,18 @@ interface NamedRange {
 
 const zero = new Uint8Array(1);
 
-/** Why a delete or a revert refuses an empty `prefix` or `start`, which an unset variable would produce. */
-export const emptyBoundRule =
-  'must not be empty in a delete or revert; to select from the first key, set start to a zero byte (%00 in a URL, "\\u0000" in JSON)';
+/** For a delete or a revert, in which an unset variable must not select every key. */
+export function refuseEmptyBounds(range: {
+  readonly prefix?: string | Uint8Array | null | undefined;
+  readonly start?: string | Uint8Array | null | undefined;
+}): void {
+  for (const name of ['prefix', 'start'] as const)
+    if (range[name]?.length === 0)
+      throw new Refusal(
+        'bad-request',
+        `${name}: must not be empty in a delete or revert; to select from the first key, set start to a zero byte (%00 in a URL, "\\u0000" in JSON)`,
+      );
+}
 
 /**
  * Rejects a query that specifies no range, because even the whole key space must be selected
