@@ -43,6 +43,7 @@ export const samples = {
   sweep: encode({ case: 'expire', value: { limit: 1 } }),
   'convert lease': encode({ case: 'leaseConvert', value: { ids: [1n] } }),
   'evict responses': encode({ case: 'evictResponses', value: {} }),
+  'trim responses': encode({ case: 'trimResponses', value: {} }),
   auth: addUser('ann'),
   alarm: raise(NOSPACE),
   downgrade: downgrade({}),

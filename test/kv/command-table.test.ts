@@ -69,6 +69,7 @@ it('keeps the released decisions', () => {
     sweep: rules 17, leader, needs [root], 0 bytes, refused if [suspended,deleted,migrating]
     convert lease: rules 17, leader, needs [root], 0 bytes, refused if [suspended,deleted,migrating]
     evict responses: rules 18, leader, needs [root], 0 bytes, refused if [CORRUPT]
+    trim responses: rules 21, leader, needs [root], 0 bytes, refused if [CORRUPT]
     auth: rules 3, client, needs [root], 0 bytes, refused if [deleted,migrating], audits user-add
     alarm: rules 4, client, needs [root], 0 bytes, refused if []
     downgrade: rules 4, client, needs [group], 0 bytes, refused if []

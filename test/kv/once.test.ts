@@ -376,18 +376,19 @@ class NaiveOnces {
     this.max = max;
   }
 
-  apply(key: string, request: string, time: number): unknown {
+  apply(key: string, request: string, time: number, mayGrow: boolean): unknown {
     const known = this.kept.findLast((record) => record.key === key);
     if (known && time - known.time <= onceKeptMs)
       return known.request === request ? known.revision : 'IdempotencyMismatch';
     const oldest = this.kept[0];
-    if (oldest && this.kept.length >= this.max && Math.abs(time - oldest.time) < onceRepeatedMs)
+    const isYoung = (record: { time: number }) => Math.abs(time - record.time) < onceRepeatedMs;
+    if (oldest && this.kept.length >= (mayGrow ? 10 : 1) * this.max && isYoung(oldest))
       return 'TooManyRequests';
     this.revision += 1;
     for (let gone = 0; gone < 4; gone += 1) {
       const first = this.kept[0];
       const isOld = first && time - first.time > onceKeptMs;
-      if (!first || (this.kept.length < this.max && !isOld)) break;
+      if (!first || (this.kept.length < this.max && !isOld) || (mayGrow && isYoung(first))) break;
       this.kept.shift();
     }
     this.kept.push({ key, request, time, revision: this.revision });
@@ -409,22 +410,27 @@ test('any sequence of idempotent commands matches a naive model', {
     snapshot: fc.constantFrom('open', 'close', 'no', 'no', 'no'),
   });
   fc.assert(
-    fc.property(fc.array(anyRequest, { minLength: 10, maxLength: 40 }), (requests) => {
-      const [machine, other] = [new Machine({ onceRecords: 4 }), new Machine({ onceRecords: 4 })];
-      const naive = new NaiveOnces(4);
-      let time = start;
-      for (const { key, request, elapsed, snapshot } of requests) {
-        time += elapsed;
-        if (snapshot === 'open' && !machine.machine.snapshot) machine.machine.openSnapshot('s');
-        if (snapshot === 'close') machine.machine.closeSnapshot();
-        const [result] = machine.apply(once({ key, request, time }));
-        other.applyEntry(machine.entries.at(-1) as Uint8Array);
-        expect(revisionOrError(result)).toBe(naive.apply(key, request, time));
-        expect(kept(machine)).toBe(naive.count);
-        expect(machine.machine.revision).toBe(naive.revision);
-        expect(other.hash()).toBe(machine.hash());
-      }
-    }),
+    fc.property(
+      fc.array(anyRequest, { minLength: 10, maxLength: 40 }),
+      fc.nat(40),
+      (requests, adoptedAt) => {
+        const [machine, other] = [new Machine({ onceRecords: 4 }), new Machine({ onceRecords: 4 })];
+        const naive = new NaiveOnces(4);
+        let time = start;
+        for (const [at, { key, request, elapsed, snapshot }] of requests.entries()) {
+          time += elapsed;
+          if (snapshot === 'open' && !machine.machine.snapshot) machine.machine.openSnapshot('s');
+          if (snapshot === 'close') machine.machine.closeSnapshot();
+          const rules = at < adoptedAt ? 20 : 21;
+          const [result] = machine.applyEntry(encodeBatch([once({ key, request, time })], rules));
+          other.applyEntry(machine.entries.at(-1) as Uint8Array);
+          expect(revisionOrError(result)).toBe(naive.apply(key, request, time, rules === 21));
+          expect(kept(machine)).toBe(naive.count);
+          expect(machine.machine.revision).toBe(naive.revision);
+          expect(other.hash()).toBe(machine.hash());
+        }
+      },
+    ),
     { numRuns: scaled(150) },
   );
 });

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { memoryBudget } from '../../src/common/memory/budget.ts';
 import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { tableSets } from '../../src/kv/common/table-sets.ts';
 import { decodeChunk } from '../../src/kv/snapshot/format.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { DamagedRow } from '../../src/kv/storage/bytes.ts';
@@ -183,6 +184,55 @@ describe('packed responses', () => {
     expect(machine.sql.counters.rowsRead - rowsRead).toBeLessThan(40);
     machine.apply(...commands);
     expect(machine.machine.revision).toBe(1 + commands.length);
+  });
+
+  describe('of a snapshot', () => {
+    const commands = range(2_200).map((n) => once(n));
+    function startTransfer() {
+      const [leader, member] = [new Machine(rowsOf(300)), new Machine(rowsOf(300))];
+      for (let at = 0; at < commands.length; at += 50) leader.apply(...commands.slice(at, at + 50));
+      leader.machine.openSnapshot('s');
+      return { leader, member, transfer: new Transfer(leader, member, 's') };
+    }
+
+    test('take as few rows as at the leader, and are found after restarts of the receiver', () => {
+      const { leader, member, transfer } = startTransfer();
+      transfer.run(() => member.reopen());
+      const rows = member.sql.first(`SELECT count(*) FROM ${tableSets[1].once}`)?.[0];
+      expect([rows, member.hash()]).toEqual([countRows(leader), leader.hash()]);
+      const { rowsRead } = member.sql.counters;
+      member.apply(once(0));
+      expect(member.sql.counters.rowsRead - rowsRead).toBeLessThan(40);
+      member.apply(...commands);
+      expect(member.machine.revision).toBe(1 + commands.length);
+    });
+
+    test('make 0.12.0 begin the transfer again, because its plain rows would hide them', () => {
+      const { member, transfer } = startTransfer();
+      const storedId = () => member.sql.first('SELECT id FROM kv_reception')?.[0];
+      transfer.step();
+      expect(storedId()).toBe('packed:s');
+      while (!transfer.chunks.some(({ data }) => decodeChunk(data)?.onces.length)) transfer.step();
+      expect(storedId()).not.toMatch(/^packed:/);
+    });
+  });
+
+  test('are all found while their queue grows, shrinks and loses its caches', () => {
+    const random = new Random(testSeed);
+    const machine = new MemberMachine({ onceRecords: 300 });
+    const results = new Map<number, unknown>();
+    let time = start;
+    for (let next = 0; next < 3_000; time += random.pick([0, 0, 0, 0, 0, 30_000])) {
+      const added = range(random.integer(1, 60)).map(() => next++);
+      const applied = machine.apply(...added.map((n) => once(n, time)));
+      for (const [at, n] of added.entries()) results.set(n, applied[at]);
+      if (random.next() < 0.05) emptyCaches();
+      const repeated = range(10).map(() => random.integer(Math.max(0, next - 300), next - 1));
+      expect(machine.apply(...repeated.map((n) => once(n, time)))).toEqual(
+        repeated.map((n) => results.get(n)),
+      );
+    }
+    expect(machine.machine.responses.surplus).toBeGreaterThan(0);
   });
 
   test('have an index that the memory budget counts, and can drop', () => {

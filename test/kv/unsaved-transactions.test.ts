@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
-import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
+import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
@@ -143,7 +143,7 @@ test('refused writes, restarts, compactions and snapshots change no result', () 
         .map((op) => commandOf(random, op, eager, timeMs));
       const origin = { timeMs, isByOperator: () => false };
       const results = eager.applyEntry(encodeBatch(commands, 18, origin));
-      log.push(encodeBatch(commands, ops.length > 300 ? 18 : currentRulesVersion, origin));
+      log.push(encodeBatch(commands, ops.length > 300 ? 18 : baseRulesVersion, origin));
       expect(member.follow(log), `seed ${seed}`).toEqual(results);
       if (random.next() < 0.2) expect(stateOf(member), `seed ${seed}`).toEqual(stateOf(eager));
       if (random.next() > 0.02) continue;

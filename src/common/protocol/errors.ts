@@ -347,3 +347,10 @@ export const beingCreated = 'the tenant is being created; retry the request';
 /** The detail of a NoSpace error that ends by itself. A router recognizes it by this text. */
 export const heldByResponses =
   'recent idempotent responses take up the space; it is free again after 90 seconds';
+
+/** The detail of a TooManyRequests error for an idempotent write, if no stored response is old enough to go. */
+export const tooManyResponses = 'the tenant is at its limit of idempotent writes in 90 seconds';
+
+/** Follows either of those details. */
+export const onceRemedy =
+  'Send writes that are safe to repeat with `once: false`, or without an Idempotency-Key';

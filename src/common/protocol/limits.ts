@@ -71,6 +71,9 @@ export const leasesMax = 200_000;
 /** The number of stored responses to idempotent commands. Beyond it, the oldest are deleted. */
 export const maxOnceRecords = 65_536;
 
+/** From rules 21 on, responses that may still be retried can make the queue this many times as long. */
+export const onceBurstFactor = 10;
+
 /**
  * The size of the keys and values in the reply to an idempotent command. A larger one fails with
  * ReplyTooLarge.

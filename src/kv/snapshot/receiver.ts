@@ -11,7 +11,7 @@ import type {
   SnapshotVersion,
 } from '../../common/gen/snapshot_pb.js';
 import { list, perChunk, runInChunks } from '../common/bulk.ts';
-import { deadlineRulesVersion } from '../common/rules-versions.ts';
+import { deadlineRulesVersion, packedResponseRulesVersion } from '../common/rules-versions.ts';
 import type { SetSql, SetTables } from '../common/table-sets.ts';
 import { createRowTables, storePacked } from '../legacy/schema.ts';
 import { Attachments } from '../state/attachments.ts';
@@ -20,6 +20,7 @@ import { OpenSnapshots } from '../state/open-snapshots.ts';
 import type { Store } from '../state/store.ts';
 import { startCompaction } from '../storage/compaction.ts';
 import { VersionLoader } from '../storage/loader.ts';
+import { appendReceived } from '../storage/packed-responses.ts';
 import { packedTables } from '../storage/packed-tables.ts';
 import { createReception, type Progress, storeSwitch, tableNames } from '../storage/schema.ts';
 import { createPackedTables, stagingSql, swapStaging } from '../storage/staging.ts';
@@ -47,14 +48,17 @@ export interface Receiving {
 export type ChunkResult = 'received' | 'notNext' | 'unreadable';
 
 /**
- * Marks the ID in kv_reception. Version 0.1.0 receives into other tables, so after an upgrade or a rollback
- * neither version may continue a transfer that the other one began.
+ * The prefixes of the ID in kv_reception. A transfer without one began in version 0.1.0, which received into other
+ * tables. Version 0.12.0 knows only the first. It must not continue a transfer that has packed responses, because its
+ * plain rows would hide them.
  */
 const idPrefix = 'packed:';
+const withResponsesPrefix = 'responses:';
 
 const selectReception = 'SELECT id, cursor, header FROM kv_reception';
 const insertReception = "REPLACE INTO kv_reception VALUES (1, ?, '', NULL)";
 const updateReception = 'UPDATE kv_reception SET cursor = ?, header = ?';
+const renameReception = 'UPDATE kv_reception SET id = ?';
 const deleteReception = 'DELETE FROM kv_reception';
 
 type OtherTable = Exclude<keyof SetTables, 'index' | 'data'>;
@@ -80,11 +84,12 @@ export class SnapshotReceiver {
     this.store = store;
     const row = tables.has('kv_reception') ? store.sql.common.first(selectReception) : undefined;
     const [id = '', cursor = null, header = null] = (row ?? []) as [string?, string?, Uint8Array?];
-    if (!id.startsWith(idPrefix)) {
+    const prefix = [idPrefix, withResponsesPrefix].find((known) => id.startsWith(known));
+    if (!prefix) {
       this.isRowStale = row !== undefined;
       return;
     }
-    this.receiving = { id: id.slice(idPrefix.length), cursor };
+    this.receiving = { id: id.slice(prefix.length), cursor };
     this.header = header;
   }
 
@@ -105,10 +110,7 @@ export class SnapshotReceiver {
     this.isRowStale = false;
   }
 
-  /**
-   * Called before unused rows are deleted. After a rollback, version 0.1.0 would otherwise continue its
-   * transfer, and install a snapshot without the first chunks.
-   */
+  /** Called before unused rows are deleted, which include those of that transfer. */
   deleteStaleRow(): void {
     if (this.isRowStale) this.store.sql.common.run(deleteReception);
     this.isRowStale = false;
@@ -133,11 +135,33 @@ export class SnapshotReceiver {
     writeAttachments(sql.other(), versions);
     writeLeases(sql.other(), leases);
     writeFixedLeases(this.store, leases);
-    writeOnces(sql.other(), onces);
+    if (onces.length > 0) this.writeOnces(id, onces);
     writeRecords(sql.other(), records);
     sql.common.run(updateReception, next, this.header);
     this.receiving = { id, cursor: next };
     return 'received';
+  }
+
+  private writeOnces(id: string, onces: readonly SnapshotOnce[]): void {
+    const { sql, limits } = this.store;
+    const records = onces.map((once) => ({
+      ...once,
+      seq: Number(once.seq),
+      time: Number(once.time),
+    }));
+    if (this.header && decodeHeader(this.header).rulesVersion >= packedResponseRulesVersion) {
+      sql.common.run(renameReception, withResponsesPrefix + id);
+      appendReceived(sql.other(), records, limits.packed.historyRowBytesMax);
+      return;
+    }
+    const rows = records.map(({ seq, key, request, time, result }) => [
+      seq,
+      key,
+      request,
+      time,
+      result,
+    ]);
+    runInChunks(sql.other(), insertOnces, rows);
   }
 
   /** Marks the reception as complete. */
@@ -207,13 +231,6 @@ function writeFixedLeases({ sql, records }: Store, leases: readonly SnapshotLeas
   for (const { id, fixedTtlMs } of leases)
     if (fixedTtlMs > 0n) attachments.receiveFixed(id.toString(), Number(fixedTtlMs));
   fixed.save(new OpenSnapshots(), records.gone);
-}
-
-function writeOnces(sql: SetSql, onces: readonly SnapshotOnce[]): void {
-  const rows = onces.map(({ seq, key, request, time, result }) => {
-    return [Number(seq), key, request, Number(time), result];
-  });
-  runInChunks(sql, insertOnces, rows);
 }
 
 function writeRecords(sql: SetSql, records: readonly SnapshotRecord[]): void {

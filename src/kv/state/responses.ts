@@ -2,7 +2,7 @@
  * Stores the queue of idempotent commands' results. commands/once.ts decides what is added and evicted.
  *
  * From rules 19 on, a record stays in memory until the progress is saved, and then joins a packed row. Older
- * rules and received snapshots write plain rows, which therefore precede all packed ones.
+ * rules, and the snapshots that 0.12.0 receives, write plain rows, which therefore precede all packed ones.
  *
  * A plain row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
  * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.
@@ -13,38 +13,40 @@ import { onceRepeatedMs } from '../../common/protocol/limits.ts';
 import { bytesEqual } from '../../common/util/bytes.ts';
 import { packedResponseRulesVersion } from '../common/rules-versions.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
-import { ByteWriter, DamagedRow } from '../storage/bytes.ts';
+import { DamagedRow } from '../storage/bytes.ts';
 import type { PackedLimits } from '../storage/limits.ts';
 import {
-  decodeIndex,
-  encodeIndex,
+  appendRecords,
+  extendIndex,
+  insertRow,
+  loadIndex,
+  selectOfRecord,
+  selectRow,
+} from '../storage/packed-responses.ts';
+import {
   fingerprintOf,
   type OnceRecord,
-  packedKey,
   packedOverheadBytes,
   type ResponseIndex,
   recordsOf,
-  writeRecord,
 } from '../storage/response-rows.ts';
 import type { Progress } from '../storage/schema.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
+import { ResponseFilter } from './response-filter.ts';
 
 /** The memory budget cannot reclaim unsaved records, so they are saved at this size. */
 const unsavedBytesMax = 64 * 1_024;
 /** The memory of an unsaved record's objects. */
 const objectBytes = 600;
+/** Building the filter takes about as long as this many scans of the index. */
+const scansMax = 16;
 
 // Without the `+`, SQLite compiles the statement again at each call.
 const selectByKey = perSet(
   ({ once }) => `
   SELECT * FROM ${once} WHERE key = +? AND seq BETWEEN ? AND ? ORDER BY seq DESC LIMIT 1`,
 );
-/** Selects from the row that has a given record. */
-const selectOfRecord = (columns: string) =>
-  perSet(({ once }) => `SELECT ${columns} FROM ${once} WHERE seq <= ? ORDER BY seq DESC LIMIT 1`);
-const selectRow = selectOfRecord('*');
 const selectSeq = selectOfRecord('seq');
-const selectIndex = selectOfRecord('key, request');
 const selectRows = perSet(
   ({ once }) => `SELECT * FROM ${once} WHERE seq BETWEEN ? AND ? ORDER BY seq`,
 );
@@ -53,10 +55,6 @@ const rowBytes = 'length(request) + length(result) + 56';
 const selectBytes = perSet(
   ({ once }) => `SELECT total(${rowBytes}),
   total(iif(seq >= ? AND abs(time - ?) < ${onceRepeatedMs}, ${rowBytes}, 0)) FROM ${once}`,
-);
-const insertRow = perSet(({ once }) => `INSERT INTO ${once} VALUES (?, ?, ?, ?, ?)`);
-const updateRow = perSet(
-  ({ once }) => `UPDATE ${once} SET request = ?, time = ?, result = ? WHERE seq = ?`,
 );
 const deleteRows = perSet(
   ({ once }) => `
@@ -74,6 +72,9 @@ export class Responses {
   private unsaved: OnceRecord[] = [];
   /** Covers the live records in packed rows. It is loaded on demand, and the memory budget may drop it at any time. */
   private cachedIndex: ResponseIndex | null = null;
+  private filter: ResponseFilter | null = null;
+  /** The scans of the index since the last filter was dropped. */
+  private scans = 0;
   /** The times of some records from `first` on, so that not every command reads the oldest row. */
   private oldest = { first: 0, times: [] as number[] };
 
@@ -140,8 +141,12 @@ export class Responses {
   /** Must be called in the transaction that saves the progress. */
   save(): void {
     if (this.unsaved.length === 0) return;
-    const index = this.indexWithUnsaved();
-    this.writeUnsaved(index);
+    const before = this.index();
+    const index = extendIndex(before, this.progress.onceFirst, this.unsaved);
+    appendRecords(this.sql, index, this.unsaved, this.limits.historyRowBytesMax);
+    // A new filter fits the new length, and forgets the evicted records.
+    if (index.fingerprints.buffer !== before.fingerprints.buffer) this.dropFilter();
+    this.filter?.add(index.fingerprints.subarray(-this.unsaved.length));
     this.reset(index);
   }
 
@@ -177,11 +182,13 @@ export class Responses {
 
   onSnapshotInstalled(): void {
     this.oldest = { first: 0, times: [] };
+    this.dropFilter();
     this.reset(null);
   }
 
   shrink(): number {
     this.cachedIndex = null;
+    this.dropFilter();
     return this.memoryBytes;
   }
 
@@ -195,7 +202,8 @@ export class Responses {
 
   private get memoryBytes(): number {
     const indexBytes = this.cachedIndex?.fingerprints.buffer.byteLength ?? 0;
-    return indexBytes + this.unsavedBytes + this.unsaved.length * objectBytes;
+    const unsavedBytes = this.unsavedBytes + this.unsaved.length * objectBytes;
+    return indexBytes + (this.filter?.bytes ?? 0) + unsavedBytes;
   }
 
   private reset(index: ResponseIndex | null): void {
@@ -228,9 +236,10 @@ export class Responses {
   private findInRows(key: Uint8Array): OnceRecord | undefined {
     const { onceFirst, onceLast } = this.progress;
     if (this.isPacking) {
-      const { first, fingerprints } = this.index();
+      const index = this.index();
+      const { first, fingerprints } = index;
       const wanted = fingerprintOf(key);
-      for (let end = fingerprints.length; end > 0; ) {
+      for (let end = this.mayHave(index, wanted) ? fingerprints.length : 0; end > 0; ) {
         end = fingerprints.lastIndexOf(wanted, end - 1);
         if (end < 0 || first + end < onceFirst) break;
         const [record] = this.recordsFrom(first + end);
@@ -243,69 +252,22 @@ export class Responses {
   }
 
   private index(): ResponseIndex {
-    const index = this.cachedIndex ?? this.loadIndex();
+    const index = this.cachedIndex ?? loadIndex(this.sql, this.progress.onceFirst, this.lastInRows);
     this.cachedIndex = index;
     this.account.isUsed = true;
     this.account.set(this.memoryBytes);
     return index;
   }
 
-  private loadIndex(): ResponseIndex {
-    const parts: ResponseIndex[] = [];
-    let first = this.lastInRows + 1;
-    while (first > this.progress.onceFirst) {
-      const [key, data] = (this.sql.first(selectIndex, first - 1) ?? []) as Uint8Array[];
-      if (!data || !bytesEqual(key, packedKey)) break;
-      const part = decodeIndex(data, first - 1);
-      parts.push(part);
-      first = part.first;
-    }
-    const fingerprints = new Int32Array(this.lastInRows + 1 - first);
-    for (const part of parts) fingerprints.set(part.fingerprints, part.first - first);
-    return { first, fingerprints };
+  /** Only a busy instance builds the filter. */
+  private mayHave(index: ResponseIndex, fingerprint: number): boolean {
+    if (!this.filter && ++this.scans < scansMax) return true;
+    this.filter ??= new ResponseFilter(index.fingerprints);
+    return this.filter.mayHave(fingerprint);
   }
 
-  /** Also drops the saved records that were evicted. */
-  private indexWithUnsaved(): ResponseIndex {
-    const { onceFirst, onceLast } = this.progress;
-    const index = this.index();
-    const kept = index.fingerprints.subarray(Math.max(0, onceFirst - index.first));
-    const fingerprints = new Int32Array(kept.length + this.unsaved.length);
-    fingerprints.set(kept);
-    fingerprints.set(
-      this.unsaved.map(({ key }) => fingerprintOf(key)),
-      kept.length,
-    );
-    return { first: onceLast + 1 - fingerprints.length, fingerprints };
-  }
-
-  /** Fills the last packed row, and then new ones. */
-  private writeUnsaved(index: ResponseIndex): void {
-    const { sql, unsaved, lastInRows } = this;
-    const writer = new ByteWriter();
-    let first = lastInRows + 1;
-    // The index reaches into the last row only if that is packed and has a live record.
-    const lastRow = index.first < first && sql.first(selectRow, lastInRows);
-    if (lastRow) {
-      first = lastRow[0] as number;
-      writer.raw(lastRow[4] as Uint8Array);
-    }
-    const endRow = (last: number) => {
-      const data = writer.take();
-      const added = unsaved[last - lastInRows - 1];
-      if (added) {
-        const columns = [encodeIndex(index, first, last), added.time, data];
-        if (first <= lastInRows) sql.runIdempotent(updateRow, ...columns, first);
-        else sql.runIdempotent(insertRow, first, packedKey, ...columns);
-      }
-      first = last + 1;
-    };
-    for (const record of unsaved) {
-      const bytes = writer.length + (record.seq - first) * Int32Array.BYTES_PER_ELEMENT;
-      if (bytes + record.result.length + packedOverheadBytes > this.limits.historyRowBytesMax)
-        endRow(record.seq - 1);
-      writeRecord(writer, record);
-    }
-    endRow(this.progress.onceLast);
+  private dropFilter(): void {
+    this.filter = null;
+    this.scans = 0;
   }
 }

@@ -32,7 +32,8 @@ export const packedKey = Uint8Array.of(0xff);
  * A row that reaches a multiple of one of these has the fingerprints since the previous multiple. So
  * at most 128 rows have those of 65,536 records, however large the records are.
  */
-const indexSpans = [1_024, 32];
+export const indexSpanMax = 1_024;
+const indexSpans = [indexSpanMax, 32];
 
 /** The most bytes that a packed record usually takes besides its result: hashes, time, lengths and fingerprints. */
 export const packedOverheadBytes = 52;

@@ -8,8 +8,8 @@
  * Leases: the leader wakes when the first lease expires. The others wake to check that it does
  * (leases/watchdog.ts).
  *
- * Removed members, the registry's jobs and reports: see removed-members.ts, due-jobs.ts and
- * report-outbox.ts.
+ * Removed members, the registry's jobs, reports and surplus responses: see removed-members.ts, due-jobs.ts,
+ * report-outbox.ts and response-trimmer.ts.
  *
  * Keep-alive: the runtime evicts an object that only sends, after about 70 s without an event. So a
  * member with long work gives itself an event.
