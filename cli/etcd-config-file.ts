@@ -1,9 +1,9 @@
 /** etcd's --config-file: a YAML file whose keys are, with few exceptions, the names of flags. */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { pastingAdvice } from '../src/common/util/pasted-yaml.ts';
-import { verdictOn } from './unsupported-flags.ts';
+import { isProtection, verdictOn } from './unsupported-flags.ts';
 
 /** The prefix of the flags that each nested block stands for. */
 const blocks = new Map([
@@ -58,6 +58,14 @@ function flagsOf(document: unknown, command: Command): ConfigFile {
       throw new Error(`Quorate does not support ${key}. ${verdict.advice}`);
     if (!option || tlsKey.test(key) || (isStandalone && peerFlag.test(flag))) ignored.push(key);
     else flags[option.attributeName()] = value;
+  }
+  for (const { key, value } of settings.filter(({ key }) => tlsKey.test(key))) {
+    const isInBlock = flags[new Option(`--${key}`).attributeName()] === value;
+    if (isInBlock || !isProtection(key, value, flags)) continue;
+    const block = key.startsWith('peer-') ? 'peer' : 'client';
+    throw new Error(
+      `${key} has no effect at the top level; set ${key.replace('peer-', '')} under ${block}-transport-security instead`,
+    );
   }
   if (flags.initialClusterState === 'existing' && flags.initialCluster === undefined)
     throw new Error('initial-cluster-state: existing requires initial-cluster');

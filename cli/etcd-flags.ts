@@ -5,7 +5,7 @@
  */
 import { type Command, Option } from 'commander';
 import { readConfigFile } from './etcd-config-file.ts';
-import { verdictOn } from './unsupported-flags.ts';
+import { isProtection, verdictOn } from './unsupported-flags.ts';
 
 /** Maps each etcd flag to the variable that it overrides. */
 const settings = {
@@ -114,24 +114,33 @@ const variableOf = (flag = '') => `ETCD_${flag.slice(2).replaceAll('-', '_').toU
 /**
  * The flags that take effect. A configuration file replaces both the command line and the
  * environment. Without one, a cluster node takes the flags that are not given from the environment.
+ * Throws if a security setting would have no effect.
  */
 export function effectiveFlags(
   command: Command,
   env: NodeJS.ProcessEnv,
 ): { readonly flags: Values; readonly warnings: readonly string[] } {
   const flags: Values = command.opts();
+  const risky = riskyVariables(env);
+  const all = command.options.map(({ long = '' }) => long);
   const path = flags.configFile ?? env.ETCD_CONFIG_FILE;
   if (path) {
     const file = readConfigFile(String(path), command);
-    const all = command.options.map(({ long = '' }) => long);
     const own = ownFlags.filter((flag) => flagValue(flag, flags) !== undefined);
     const replaced = [
       ...all.filter((flag) => flagValue(flag, flags) !== undefined && !own.includes(flag)),
       ...all.map(variableOf).filter((name) => env[name] && name !== 'ETCD_CONFIG_FILE'),
     ];
     const kept = own.map((flag) => [new Option(flag).attributeName(), flagValue(flag, flags)]);
+    const effective = { ...file.flags, ...Object.fromEntries(kept) };
+    const remedy = (flag: string) =>
+      ownFlags.includes(flag) ? `pass ${flag} instead` : `move the setting into ${path}`;
+    for (const flag of all) {
+      refuseLost(flag, flag, flagValue(flag, flags), effective, remedy(flag));
+      refuseLost(variableOf(flag), flag, env[variableOf(flag)], effective, remedy(flag));
+    }
     return {
-      flags: { ...file.flags, ...Object.fromEntries(kept) },
+      flags: effective,
       warnings: [
         ...listing(`Ignoring flags and variables, because ${path} replaces them`, replaced),
         ...listing(`Ignoring settings in ${path} that have no effect in Quorate`, file.ignored),
@@ -143,28 +152,40 @@ export function effectiveFlags(
     ({ long }) => long !== '--force-new-cluster' && long !== '--max-connections',
   );
   if (!(flags.initialCluster ?? env.ETCD_INITIAL_CLUSTER)) {
+    for (const flag of all.filter((flag) => flagValue(flag, flags) === undefined)) {
+      const remedy = `a standalone server reads only flags, so pass ${flag} instead`;
+      refuseLost(variableOf(flag), flag, env[variableOf(flag)], flags, remedy);
+    }
     const unread = options
       .filter((option) => flags[option.attributeName()] === undefined)
       .map(({ long }) => variableOf(long))
       .filter((name) => env[name]);
     const heading = 'Ignoring variables that only a cluster node reads; pass them as flags instead';
-    return { flags, warnings: [...listing(heading, unread), ...riskyVariables(env)] };
+    return { flags, warnings: [...listing(heading, unread), ...risky] };
   }
   const named = options.flatMap((option) => {
     const value = env[variableOf(option.long)];
     return value ? [[option.attributeName(), value]] : [];
   });
-  return { flags: { ...Object.fromEntries(named), ...flags }, warnings: riskyVariables(env) };
+  return { flags: { ...Object.fromEntries(named), ...flags }, warnings: risky };
+}
+
+/** Throws if `value`, which was given under `name`, protects the server but is not among the flags that take effect. */
+function refuseLost(name: string, flag: string, value: unknown, effective: Values, remedy: string) {
+  const isInEffect = String(flagValue(flag, effective)) === String(value);
+  if (!isInEffect && isProtection(flag.slice(2), value, effective))
+    throw new Error(`${name} is a security setting that would have no effect; ${remedy}`);
 }
 
 const listing = (heading: string, names: readonly string[]) =>
   names.length > 0 ? [`${heading}: ${names.join(' ')}`] : [];
 
-/** These are only warnings, because released versions start with these variables set. */
+/** Returns warnings for the variables of unsupported flags. Throws for a security setting. */
 function riskyVariables(env: NodeJS.ProcessEnv): string[] {
   return Object.entries(env).flatMap(([name, value]) => {
     if (!name.startsWith('ETCD_') || !value) return [];
     const verdict = verdictOn(name.slice(5).replaceAll('_', '-').toLowerCase(), value);
+    if (verdict?.protects) throw new Error(`Quorate does not support ${name}. ${verdict.advice}`);
     return verdict?.isSafeToDrop === false
       ? [`Ignoring ${name}, which Quorate does not support. ${verdict.advice}`]
       : [];

@@ -10,7 +10,7 @@ import { surviveLostLog } from './serving/lost-log.ts';
 import { stopRequest, wasStopRequested } from './serving/stop-request.ts';
 import type { WorkerCode } from './serving/workerd-config.ts';
 import type { ServiceSettings } from './serving/workerd-process.ts';
-import { variablesHelp } from './settings.ts';
+import { prefixedVariables, variablesHelp } from './settings.ts';
 import { explainUnknownFlag } from './unsupported-flags.ts';
 
 interface Defaults {
@@ -59,6 +59,8 @@ export function defineServe(command: Command, { worker, keepsHttpOnlyUrl }: Defa
       trimEnvironment();
       surviveLostLog();
       try {
+        // workerd inherits the secrets by their short names.
+        Object.assign(process.env, prefixedVariables(process.env));
         const { flags, warnings } = effectiveFlags(command, process.env);
         const all: Flags = flags;
         const log = useLogFormat(all.logFormat);

@@ -19,7 +19,7 @@ export function checkOtherPorts(
       '--client-cert-tenant does not apply to --listen-client-http-urls, where every client would have access to all tenants; set API_TOKEN and unset OPEN_DEFAULT, or use an http URL on 127.0.0.1',
     );
   const warnings: string[] = [];
-  if (apiToken === undefined && httpOnly === null)
+  if (apiToken === undefined && !(openDefault && httpOnly))
     warnings.push('Warning: nobody can manage tenants on this node, because API_TOKEN is not set');
   if (peers?.authorities.some((authority) => clients?.authorities.includes(authority)))
     warnings.push(

@@ -45,7 +45,8 @@ const withoutEffect = [
 
 type Risk = readonly [flags: RegExp, consequence: string, harmlessValue?: RegExp];
 
-const risks: readonly Risk[] = [
+/** Without these flags, the server would be less secure than its operator has asked for. */
+const securityRisks: readonly Risk[] = [
   [
     /^(peer-)?auto-tls$/,
     'connections would not be encrypted. Create a certificate and pass it with --cert-file or --peer-cert-file.',
@@ -78,7 +79,7 @@ const risks: readonly Risk[] = [
   ],
   [
     /^cors$/,
-    'pages from any origin could call /v3. Set API_TOKEN or enable authentication instead.',
+    'pages from those origins would need a token. List them in CORS_ORIGINS instead.',
     /^\*$/,
   ],
   [
@@ -91,6 +92,10 @@ const risks: readonly Risk[] = [
     'Quorate issues its own tokens, which are valid for one hour, and rejects JWTs that were signed for etcd.',
     /^simple$/,
   ],
+];
+
+const risks: readonly Risk[] = [
+  ...securityRisks,
   [
     /^force-new-cluster$/,
     'the node would wait for its old cluster. To rebuild the cluster, pass --force-new-cluster as a flag.',
@@ -109,6 +114,8 @@ const risks: readonly Risk[] = [
 
 export interface Verdict {
   readonly isSafeToDrop: boolean;
+  /** Dropping it would weaken security. */
+  readonly protects?: boolean;
   /** A sentence or two for the operator. */
   readonly advice: string;
 }
@@ -125,7 +132,18 @@ export function verdictOn(name: string, value: string): Verdict | null {
   if (risk === undefined) return null;
   const [, consequence, harmlessValue = /^(false|f|0)$/i] = risk;
   if (harmlessValue.test(value)) return safe;
-  return { isSafeToDrop: false, advice: `It is not safe to drop without a review: ${consequence}` };
+  const advice = `It is not safe to drop without a review: ${consequence}`;
+  return { isSafeToDrop: false, protects: securityRisks.includes(risk), advice };
+}
+
+const tlsFlags =
+  /^((peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth)|client-cert-tenant|tls-min-version|cipher-suites)$/;
+
+/** Whether a supported flag with this value protects a server that has these `flags`. A standalone server has no peers. */
+export function isProtection(name: string, value: unknown, flags: { initialCluster?: unknown }) {
+  const isOff = /^(|0|f|false|TLS1\.2)$/i.test(String(value ?? ''));
+  const applies = !name.startsWith('peer-') || flags.initialCluster !== undefined;
+  return tlsFlags.test(name) && !isOff && applies;
 }
 
 /** Rewrites commander's message about an unknown option. `args`: the command line. */

@@ -10,8 +10,10 @@ import { renewable } from '../serving/renewal.ts';
 import { secretIn } from '../serving/secrets.ts';
 import { type Address, addressIn, originOf } from '../serving/urls.ts';
 import { bracketed } from '../serving/workerd-config.ts';
+import type { ServiceSettings } from '../serving/workerd-process.ts';
 import { settingsFromEnvironment } from '../settings.ts';
 import { checkOtherPorts } from '../tenant-certificates.ts';
+import { decideAccess } from './access.ts';
 
 export interface Flags extends ClusterFlags, CertificateFlags {
   readonly listenClientUrls?: string;
@@ -43,7 +45,7 @@ export interface Ports {
 export interface Plan extends Ports {
   readonly flags: Flags;
   readonly env: NodeJS.ProcessEnv;
-  readonly settings: ReturnType<typeof settingsFromEnvironment>;
+  readonly settings: ServiceSettings;
   readonly mayRebuild: boolean;
   readonly certificates: ReturnType<typeof readCertificates>;
   /** Reads the files again if they have changed. */
@@ -102,15 +104,15 @@ export function planServer(flags: Flags, speaksGrpc: boolean): Plan {
     throw new Error('--data-dir is empty; give it a value, or omit the flag to use the default');
   const named = flags.dataDir === undefined ? {} : { DATA_DIR: flags.dataDir };
   const env: NodeJS.ProcessEnv = { ...process.env, ...named, ...settingsIn({ ...flags }) };
-  const settings = settingsFromEnvironment(env);
-  refuseForeignData(settings.dataDirectory);
+  const given = settingsFromEnvironment(env);
+  refuseForeignData(given.dataDirectory);
   const isForced = isOn(flags.forceNewCluster, '--force-new-cluster');
   if (isForced && flags.initialCluster === undefined)
     throw new Error(
       '--force-new-cluster requires the node’s usual flags, including --initial-cluster',
     );
-  const mayRebuild = isForced && useForceFlag(settings.dataDirectory);
-  const ports = planPorts(flags, env, settings, speaksGrpc);
+  const mayRebuild = isForced && useForceFlag(given.dataDirectory);
+  const ports = planPorts(flags, env, given, speaksGrpc);
   const { clients, http, metrics } = ports;
   const usesTls = [...clients, http, ...metrics].some((address) => address.isSecure);
   const currentCertificates = renewable([flags.certFile, flags.keyFile, flags.trustedCaFile], () =>
@@ -124,10 +126,18 @@ export function planServer(flags: Flags, speaksGrpc: boolean): Plan {
     );
   const bridgeFlags = [...bridgeFlagsIn({ ...flags }), ...(hasTls(clients) ? tlsFlags(flags) : [])];
   readOptions(bridgeFlags, process.env); // Validates the flags before anything is started.
-  const stored = flags.initialCluster === undefined ? null : readCluster(settings.dataDirectory);
+  const stored = flags.initialCluster === undefined ? null : readCluster(given.dataDirectory);
   const nodeOptions = nodeOptionsOf(flags, secretIn('CLUSTER_SECRET', env.CLUSTER_SECRET), stored);
+  const httpOnly = ports.httpUse === 'bridgeOnly' ? null : http;
+  const certificateUse = selectsTenants ? 'selectTenant' : 'admit';
+  const access = decideAccess(env, {
+    clients,
+    httpOnly,
+    advertised: addressesOf('--advertise-client-urls', flags.advertiseClientUrls),
+    certificates: flags.trustedCaFile === undefined ? 'none' : certificateUse,
+  });
+  const settings = { ...given, ...access };
   if (selectsTenants) {
-    const httpOnly = ports.httpUse === 'bridgeOnly' ? null : http;
     const others = { httpOnly, peers: nodeOptions?.tls ?? null };
     for (const warning of checkOtherPorts(settings, certificates, others)) console.warn(warning);
   }

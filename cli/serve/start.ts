@@ -26,6 +26,8 @@ import { anyPort, type Plan } from './plan.ts';
 export interface Started {
   readonly service: RenewingService;
   readonly bridge: Bridge | null;
+  /** The token with which the metrics ports call the service, if it requires one. */
+  readonly metricsToken: string | undefined;
   /** Undefined for a standalone server. */
   readonly cluster: Cluster | undefined;
 }
@@ -50,8 +52,12 @@ export async function startServer(
     nodeOptions &&
     (await Promise.race([join(nodeOptions, settings, plan.advertised), stopRequested]));
   if (joined === undefined) return null;
+  // The metrics ports need no token from their clients, even if the server has no API_TOKEN to send for them.
+  const needsSecret = namesUsers(plan.bridgeFlags) || (metrics.length > 0 && !settings.openDefault);
+  const bridgeSecret = needsSecret && settings.apiToken === undefined ? randomUUID() : undefined;
   const all = {
     ...settings,
+    bridgeSecret,
     ...http,
     port,
     tls,
@@ -69,8 +75,13 @@ export async function startServer(
     currentPeerCertificates: nodeOptions?.currentTls,
   };
   const started = await startProcesses(all, await worker(), clients, plan.bridgeFlags);
-  return { ...started, cluster: joined?.node?.cluster };
+  const metricsToken = settings.apiToken ?? (settings.openDefault ? undefined : bridgeSecret);
+  return { ...started, metricsToken, cluster: joined?.node?.cluster };
 }
+
+/** The service accepts the user or tenant of a certificate only from a bridge that knows a secret. */
+const namesUsers = (bridgeFlags: readonly string[]) =>
+  bridgeFlags.includes('--client-cert-tenant') || bridgeFlags.includes('--client-cert-auth');
 
 /** The ports without which the server cannot start. */
 function wantedPorts({ flags, clients, http, httpUse, nodeOptions, metrics }: Plan): WantedPort[] {
@@ -129,16 +140,13 @@ async function startProcesses(
   worker: WorkerCode,
   clients: readonly Address[],
   bridgeFlags: readonly string[],
-): Promise<Omit<Started, 'cluster'>> {
-  // The service accepts the user or tenant of a certificate only from a bridge that knows a secret.
-  const selectsTenants = bridgeFlags.includes('--client-cert-tenant');
-  const namesUsers = selectsTenants || bridgeFlags.includes('--client-cert-auth');
-  const bridgeSecret = namesUsers && settings.apiToken === undefined ? randomUUID() : undefined;
+): Promise<Pick<Started, 'service' | 'bridge'>> {
+  const { bridgeSecret } = settings;
   // Loaded here, because every other command imports this file too, and the libraries load slowly.
   const grpc = clients.length === 0 ? null : await import('../bridge/bridge.ts');
   const bridgeHasTls = clients.some(({ isSecure }) => isSecure);
   const service = await startRenewingService(
-    { ...settings, bridgeSecret, bridgeHasTls, watchesDisk: true },
+    { ...settings, bridgeHasTls, watchesDisk: true },
     worker,
   );
   if (grpc === null) return { service, bridge: null };
@@ -149,9 +157,11 @@ async function startProcesses(
   // workerd does not use TLS on the bridge's own socket.
   const socketTarget =
     bridgeSocket === null ? {} : { url: 'http://127.0.0.1', socketPath: bridgeSocket };
-  const given = selectsTenants ? null : options.target.token;
-  const token = namesUsers ? (bridgeSecret ?? given ?? settings.apiToken ?? null) : given;
-  if (namesUsers && token !== (bridgeSecret ?? settings.apiToken))
+  const given = bridgeFlags.includes('--client-cert-tenant') ? null : options.target.token;
+  const token = namesUsers(bridgeFlags)
+    ? (bridgeSecret ?? given ?? settings.apiToken ?? null)
+    : given;
+  if (namesUsers(bridgeFlags) && token !== (bridgeSecret ?? settings.apiToken))
     console.warn(
       'Warning: --client-cert-auth identifies no user, because QUORATE_TOKEN differs from API_TOKEN. Unset QUORATE_TOKEN.',
     );

@@ -22,12 +22,12 @@ export async function supervise(
   started: Started,
   stopRequested: Promise<void>,
 ): Promise<number> {
-  const { service, bridge, cluster } = started;
+  const { service, bridge, cluster, metricsToken } = started;
   const { settings, metrics, certificates, currentCertificates, selectsTenants } = plan;
   const stop = () => Promise.all([bridge?.stop(), service.stop()]);
   const metricsUrls = await serveMetricsUrls(
     metrics.map((address) => ({ ...address, tls: address.isSecure ? certificates : null })),
-    { socketPath: service.bridgeSocket ?? '', apiToken: settings.apiToken, files: service.files },
+    { socketPath: service.bridgeSocket ?? '', apiToken: metricsToken, files: service.files },
     { current: currentCertificates, refusesTenants: selectsTenants },
   ).catch(async (error) => {
     await stop();

@@ -4,6 +4,7 @@
  * another socket for its peers, and calls them as external services.
  */
 import { isIP } from 'node:net';
+import { noCertificateHeader } from '../../src/common/auth/client-certificate.ts';
 import { selfHostedBudgetBytes } from '../../src/common/memory/budget.ts';
 import { ownBindingsName } from '../../src/common/settings/config.ts';
 import { plainNames, type Variables } from '../../src/common/settings/settings.ts';
@@ -55,6 +56,10 @@ export interface WorkerSettings {
   /** The values of the settings in `plainNames`. */
   readonly variables?: Variables;
   readonly openDefault: boolean;
+  /** Set if the server is open only by default. It then serves only these host names, and the local ones. */
+  readonly openHosts?: readonly string[];
+  /** `openDefault` is meant for clients with a certificate, and the port `port` checks none. */
+  readonly closesHttpPort?: boolean;
   /** Enables the fault injection routes, and the `workerd:unsafe` module that they need. */
   readonly chaos: boolean;
   /**
@@ -196,6 +201,7 @@ function variableBindings(settings: WorkerSettings): string {
     MEMBERS: String(settings.members ?? (settings.node ? '' : 1)),
     ...plainVariables(settings.variables),
     OPEN_DEFAULT: String(settings.openDefault),
+    ...(settings.openHosts && { OPEN_HOSTS: ['localhost', ...settings.openHosts].join() }),
     CHAOS: String(settings.chaos),
     [ownBindingsName]: 'true',
     SERVING_SINCE: String(Date.now()),
@@ -297,10 +303,12 @@ function clientSockets(settings: WorkerSettings): string {
   const plain = 'http = (style = proxy)';
   const secure =
     'style = proxy, injectRequestHeaders = [(name = "quorate-scheme", value = "https")]';
+  const closed = `http = (style = proxy, injectRequestHeaders = [(name = "${noCertificateHeader}", value = "true")])`;
+  const withoutTls = settings.closesHttpPort ? closed : plain;
   const open = socket(
     'http',
     socketAddress(settings),
-    tls ? httpsOf(tls, clientKeyName, secure) : plain,
+    tls ? httpsOf(tls, clientKeyName, secure) : withoutTls,
   );
   const relayed = settings.bridgeHasTls ? `http = (${secure})` : plain;
   const forBridge = socket('bridge', `unix:${bridgeSocket}`, relayed);

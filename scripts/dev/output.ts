@@ -22,7 +22,8 @@ export function printWithoutNoise(output: Readable): void {
 }
 
 /** `token` is empty unless the server accepts a generated token. */
-export function welcome(url: string, token: string, hasConsole: boolean): string {
+export function welcome(url: string, token: string, hasConsole: boolean, isOpen: boolean): string {
+  const header = isOpen ? '' : ' -H "Authorization: Bearer $API_TOKEN"';
   // A browser does not send a URL's fragment, so the token stays out of the request log.
   const link = hasConsole ? `open ${url}/console/#/tenants/?token=${token} or ` : '';
   const browse = hasConsole ? `Browse your keys at ${url}/console/ and read` : 'Read';
@@ -34,8 +35,8 @@ To manage tenants, ${link}run:
   return `
 Quorate is listening on ${url}. Try:
 
-  curl -X PUT ${url}/v1/kv/greeting -d hello
-  curl ${url}/v1/kv/greeting
+  curl -X PUT ${url}/v1/kv/greeting -d hello${header}
+  curl ${url}/v1/kv/greeting${header}
 
 ${browse} the documentation at ${url}/docs
 ${token && manage}`;

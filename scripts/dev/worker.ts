@@ -38,9 +38,9 @@ export default {
     const { pathname } = new URL(request.url);
     const serve = (inner: Request) => worker.fetch(inner, env, ctx);
     if (pathname === '/dev/ready') {
-      // Only the Worker knows these settings, because Wrangler also reads .dev.vars.
-      const { hasApiToken, hasConsole } = configOf(ownEnv(env));
-      return Response.json({ hasApiToken, hasConsole });
+      // Only the Worker knows this setting, because Wrangler also reads .dev.vars.
+      const { hasConsole } = configOf(ownEnv(env));
+      return Response.json({ hasConsole });
     }
     if (pathname.startsWith('/dev/away'))
       return takeAway(request, ownEnv(env), serve, (work) => ctx.waitUntil(work)).then((response) =>

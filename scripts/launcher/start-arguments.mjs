@@ -13,9 +13,9 @@ Environment variables:
   PORT          port to listen on (default: 8787)
   DATA_DIR      directory to store data in (default: .wrangler/state)
   MEMBERS       members of each new tenant: 1, 3 or 5 (default: 3)
-  CORS_ORIGINS  comma-separated origins that may call /v1 from a browser, or * for all
+  CORS_ORIGINS  comma-separated origins whose pages may call this server, or * for all
   CONSOLE       serve the web console at /console/: on or off (default: on)
-  API_TOKEN     replaces the generated token; with OPEN_DEFAULT=false, all requests need a token
+  API_TOKEN     replaces the generated token; all requests then need a token, unless OPEN_DEFAULT=true
   WRANGLER_LOG  set it to log to see all of Wrangler's output
 
 The other variables of npm run serve -- --help also work, such as QUOTA_BYTES. The exceptions are

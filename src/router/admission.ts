@@ -1,7 +1,7 @@
 /**
  * Authenticates a request and selects its tenant. A client may present API_TOKEN, an API token, a
  * login, a ticket or a client certificate. The caller is authenticated before the tenant is looked
- * up.
+ * up. A page of another origin is admitted only by a token or a ticket, unless CORS_ORIGINS lists it.
  */
 
 import {
@@ -23,9 +23,16 @@ import { learnFromToken } from '../group/wake.ts';
 import { certificateOf, logRejection, rejection } from './auth/certificates.ts';
 import { clientAddressOf } from './auth/client-address.ts';
 import { credentialsOf, withSecret } from './auth/credentials.ts';
-import { isAuthorized, isDeploymentSecret } from './auth/gate.ts';
+import { isAuthorized, isDeploymentSecret, isOpenAt } from './auth/gate.ts';
 import { adoptAccessJwt, jwtIn, reject, verifyJwt } from './auth/jwt.ts';
 import { takeLookupAttempt } from './auth/login-limits.ts';
+import {
+  foreignGrantReason,
+  foreignReason,
+  isCrossOrigin,
+  isForeign,
+  isListed,
+} from './auth/origin.ts';
 import {
   type PresentedCredentials,
   type PresentedToken,
@@ -66,10 +73,14 @@ export function admit(
   const { request, env, presented } = incoming;
   // A browser's preflight carries no credentials.
   if (request.method === 'OPTIONS') return surface.options(request, env);
-  if (incoming.site.granted)
+  if (incoming.site.granted) {
+    // The application may have authenticated the request by a cookie.
+    if (isCrossOrigin(request) && !isListed(request, env))
+      return surface.denied(foreignGrantReason());
     return surface.authorizesItself
       ? surface.denied(notGranted)
       : serveRequested(surface, serve, incoming);
+  }
   return (presented.certificate === null ? admitCaller : admitCertificate)(
     surface,
     serve,
@@ -102,7 +113,11 @@ function admitCertificate(
     const serveSelected = () => serve({ ...incoming, site }, selected.id);
     const hasToken =
       jwtIn(request, env) ?? presentedSignedToken(presented, ticketOf(request, site));
-    if (hasToken === null) return serveSelected();
+    // A browser presents its certificate for any page.
+    if (hasToken === null)
+      return isForeign(request, env) && !isDeploymentSecret(presented.secret ?? '', env)
+        ? surface.denied(foreignReason())
+        : serveSelected();
     // The token has to be valid, and for the same tenant.
     return admitCaller(surface, serveSelected, { ...incoming, site: { ...site, namedBy: 'path' } });
   };
@@ -155,7 +170,12 @@ function admitCaller(
   if (isRegistryRepair(incoming)) return serve(incoming, systemTenant);
   if (isAuthorized(request, env, presented.secret)) return serveRequested(surface, serve, incoming);
   if (isLogin(request, site))
-    return catchRegistryError(surface, admitLogin(surface, serve, incoming));
+    return isForeign(request, env)
+      ? surface.denied(foreignReason())
+      : catchRegistryError(surface, admitLogin(surface, serve, incoming));
+  // Only its origin keeps this request from an open server. Without API_TOKEN, no ticket is valid there.
+  if (isOpenAt(request, env) && (ticket === null || !configOf(env).apiToken))
+    return surface.denied(foreignReason());
   if (ticket !== null)
     return catchRegistryError(surface, admitTicket(surface, serve, incoming, ticket));
   const assertion = adoptAccessJwt(request, env);

@@ -14,6 +14,7 @@ import { countRequest } from '../group/counters.ts';
 import type { RequestContext } from './admission.ts';
 import { isAuthorized } from './auth/gate.ts';
 import { grantCredentials } from './auth/grant.ts';
+import { hostRefusal } from './auth/origin.ts';
 import { presentedCredentials } from './auth/token-format.ts';
 import { locatedEnv, type RouterEnv, type RouterOptions } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';
@@ -53,6 +54,8 @@ export function createRouter(prefix = '') {
   ): Response | Promise<Response> {
     if (!isHost(request.headers.get('host')) || !hasValidTarget(request))
       return rejectInvalid(request);
+    const wrongHost = hostRefusal(request, own as RouterEnv);
+    if (wrongHost !== null) return rejectHost(request, wrongHost);
     const { onlyTenant, grant } = options;
     const granted = grant && grantCredentials(grant);
     if (granted === null)
@@ -120,6 +123,13 @@ function uncachedByDefault(response: Response, path: string): Response {
   const { headers } = response;
   if (!headers.has('cache-control')) headers.set('cache-control', 'no-store');
   return response;
+}
+
+function rejectHost(request: Request, reason: string): Response {
+  countRequest('open', 403);
+  return /\/v3(beta)?\//.test(rawPath(requestUrl(request)))
+    ? etcdSurface.denied(reason)
+    : problem('permission-denied', reason);
 }
 
 function rejectInvalid(request: Request): Response {

@@ -46,8 +46,8 @@ describe('an unsupported flag', () => {
   });
 
   it('gets a warning when it is a variable that is not safe to drop', () => {
-    const env = { ETCD_INITIAL_CLUSTER: 'a=x', ETCD_AUTO_TLS: 'true', ETCD_BCRYPT_COST: '12' };
-    expect(read([], env).warnings).toEqual([expect.stringMatching(/ETCD_AUTO_TLS.*not safe/)]);
+    const env = { ETCD_INITIAL_CLUSTER: 'a=x', ETCD_MAX_TXN_OPS: '999', ETCD_BCRYPT_COST: '12' };
+    expect(read([], env).warnings).toEqual([expect.stringMatching(/ETCD_MAX_TXN_OPS.*not safe/)]);
   });
 });
 
@@ -61,10 +61,37 @@ it('a cluster node takes flags from the environment unless they are given', () =
 });
 
 it('a standalone server warns of the variables that it does not read', () => {
-  const env = { ETCD_DATA_DIR: 'a', ETCD_CLIENT_CERT_AUTH: 'true', ETCD_VERSION: '3.5.0' };
+  const env = { ETCD_DATA_DIR: 'a', ETCD_CLIENT_CERT_AUTH: 'false', ETCD_VERSION: '3.5.0' };
   expect(read(['--data-dir=b'], env).warnings).toEqual([
     expect.stringMatching(/as flags instead: ETCD_CLIENT_CERT_AUTH$/),
   ]);
+});
+
+describe('a security setting is never ignored', () => {
+  it.each([
+    ['ETCD_CLIENT_CERT_AUTH', 'true', /pass --client-cert-auth instead/],
+    ['ETCD_TRUSTED_CA_FILE', 'ca.pem', /pass --trusted-ca-file instead/],
+    ['ETCD_CERT_FILE', 'a.pem', /pass --cert-file instead/],
+    ['ETCD_TLS_MIN_VERSION', 'TLS1.3', /pass --tls-min-version instead/],
+    ['ETCD_CLIENT_CRL_FILE', 'crl.pem', /does not support ETCD_CLIENT_CRL_FILE.*revoked/],
+    ['ETCD_AUTO_TLS', 'true', /not be encrypted/],
+  ])('%s on a standalone server', (name, value, message) => {
+    expect(() => read([], { [name]: value })).toThrow(message);
+  });
+
+  it('unless a flag overrides its variable, or it concerns peers that do not exist', () => {
+    const env = { ETCD_CERT_FILE: 'a.pem', ETCD_PEER_CERT_FILE: 'peer.pem' };
+    expect(read(['--cert-file=b.pem'], env).flags).toEqual({ certFile: 'b.pem' });
+  });
+
+  it('beside a configuration file, or at its top level', () => {
+    const move = /no effect; move the setting into .*etcd\.yml/;
+    expect(() => readFile('data-dir: a', ['--client-cert-auth'])).toThrow(move);
+    expect(() => readFile('data-dir: a', [], { ETCD_TRUSTED_CA_FILE: 'ca.pem' })).toThrow(move);
+    expect(() => readFile('client-cert-auth: true')).toThrow('under client-transport-security');
+    const inBlock = 'client-cert-auth: true\nclient-transport-security:\n  client-cert-auth: true';
+    expect(readFile(inBlock, ['--client-cert-auth']).flags.clientCertAuth).toBe('true');
+  });
 });
 
 it.each(['--quota-backend-bytes=8589934592', '--auto-compaction-mode=daily'])(
@@ -135,9 +162,9 @@ peer-transport-security:
   });
 
   it('may contain settings that have no effect, which are reported', () => {
-    const { flags, warnings } = readFile("name: a\nproxy: 'off'\ncert-file: a\ncolour: red");
+    const { flags, warnings } = readFile("name: a\nproxy: 'off'\npeer-cert-file: a\ncolour: red");
     expect(flags).toEqual({ configFile: path });
-    expect(warnings).toEqual([expect.stringMatching(/: name proxy cert-file colour$/)]);
+    expect(warnings).toEqual([expect.stringMatching(/: name proxy peer-cert-file colour$/)]);
   });
 
   it.each([

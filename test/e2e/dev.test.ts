@@ -54,14 +54,14 @@ it('npm run example:customers passes its flags to Wrangler, although Node has --
   expect([status, stdout]).toEqual([0, expect.stringContaining('wrangler dev')]);
 });
 
-it('accepts API_TOKEN, keeps it off command lines, and stays open', async () => {
+it('accepts API_TOKEN, keeps it off command lines, and then requires it', async () => {
   const token = 'sesame:$HOME#"1"';
   const url = await startDev(port, { API_TOKEN: token });
   const headers = { authorization: `Bearer ${token}` };
   expect(
     (await fetch(`${url}/admin/tenants/acme`, { method: 'PUT', headers, body: '{}' })).status,
   ).toBe(201);
-  expect((await fetch(`${url}/v1/kv/a`, { method: 'PUT' })).status).toBe(201);
+  expect((await fetch(`${url}/v1/kv/a`, { method: 'PUT' })).status).toBe(401);
   for (const pid of survivors())
     expect(readFileSync(`/proc/${pid}/cmdline`, 'utf8')).not.toContain('sesame');
 }, 120_000);

@@ -50,7 +50,7 @@ async function abandon(requests: Requests, url: string, log: () => string, via =
       expect(await post('/v3/kv/put', '{"key":"Yg=="}')).toHaveProperty('header');
       for (const socket of sockets)
         socket.write(
-          `${line.replace(' ', ` ${base}`)} HTTP/1.1\r\nHost: a\r\nVia: ${via}\r\nPrefer: wait=5\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
+          `${line.replace(' ', ` ${base}`)} HTTP/1.1\r\nHost: localhost\r\nVia: ${via}\r\nPrefer: wait=5\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
         );
       for (const socket of sockets) {
         if (round % 2 > 0) await sleep((round % 8) / 2);

@@ -13,7 +13,7 @@ import { waits } from '../support/waits.ts';
 
 const filesMax = 768;
 const limited = { by: ['prlimit', `--nofile=${filesMax}`] };
-const head = (line: string, more = '') => `${line} HTTP/1.1\r\nHost: a\r\n${more}\r\n`;
+const head = (line: string, more = '') => `${line} HTTP/1.1\r\nHost: localhost\r\n${more}\r\n`;
 
 function open({ address }: ServedNode, count: number): Socket[] {
   const sockets = Array.from({ length: count }, () => openSocket(address));

@@ -400,7 +400,7 @@ it('works without API_TOKEN and with --client-cert-auth, next to a local HTTP po
     `--trusted-ca-file=${save('alone-ca.pem', clientCa.cert)}`,
     ...['--client-cert-tenant', '--client-cert-auth'],
   ];
-  const open = Program.start('scripts/serve.ts', { env: { OPEN_TENANTS: 'true' }, args });
+  const open = Program.start('scripts/serve.ts', { env: { OPEN_DEFAULT: 'true' }, args });
   onTestFinished(async () => void (await open.stop('SIGTERM')));
   const local = await open.waitForOutput(/For HTTP alone, (\S+) is/);
   const to = await open.waitForOutput(/listening on (\S+)/);

@@ -6,6 +6,9 @@
 /** Its value is a query string with the subject and the deployment's secret, which no client of the bridge knows. */
 export const certificateHeader = 'quorate-certificate';
 
+/** workerd adds this header on a port without TLS, if the server is open only to clients with a certificate. */
+export const noCertificateHeader = 'quorate-no-certificate';
+
 export interface Subject {
   /** The organizational units (OU). */
   readonly units: readonly string[];

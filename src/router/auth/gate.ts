@@ -5,18 +5,25 @@
  */
 
 import { withoutBearer } from '../../common/auth/bearer.ts';
+import { noCertificateHeader } from '../../common/auth/client-certificate.ts';
 import { equalText } from '../../common/auth/constant-time.ts';
 import { configOf } from '../../common/settings/config.ts';
 import type { RouterEnv } from '../env.ts';
 import { offeredProtocols } from '../http/web-socket.ts';
+import { isForeign } from './origin.ts';
 
 export function isAuthorized(
   request: Request,
   env: RouterEnv,
   presented = presentedSecret(request),
 ): boolean {
-  if (configOf(env).openDefault) return true;
+  if (isOpenAt(request, env) && !isForeign(request, env)) return true;
   return presented !== null && isDeploymentSecret(presented, env);
+}
+
+/** Whether the port at which the request has arrived serves clients without a token. */
+export function isOpenAt({ headers }: Request, env: RouterEnv): boolean {
+  return configOf(env).openDefault && !headers.has(noCertificateHeader);
 }
 
 /**

@@ -18,8 +18,8 @@ import { spelled } from '../../common/settings/variable-names.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import { RegistryError } from '../../control/registry.ts';
 import type { RouterEnv } from '../env.ts';
-import { requestUrl } from '../http/target.ts';
 import { JwtRejected, type Principal, principalIn } from './jwt-claims.ts';
+import { isCrossOrigin } from './origin.ts';
 import { providerKeys } from './provider-keys.ts';
 import { hashOfToken, presentedCredentials } from './token-format.ts';
 
@@ -73,16 +73,6 @@ export function adoptAccessJwt(request: Request, env: RouterEnv): string | null 
   if (token !== null || secret !== null) return null;
   assertions.set(request, jwt);
   return jwt;
-}
-
-function isCrossOrigin(request: Request): boolean {
-  const { headers } = request;
-  const site = headers.get('sec-fetch-site');
-  if (site !== null) return site !== 'same-origin' && site !== 'none';
-  const origin = headers.get('origin');
-  return (
-    origin !== null && origin.replace(/^https?:\/\//, '') !== new URL(requestUrl(request)).host
-  );
 }
 
 const cacheKey = (jwt: string) =>

@@ -12,7 +12,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import koffi, { type LibraryHandle } from 'koffi';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { isOn, keyIn } from '../../../cli/serving/certificates.ts';
 import { lockData } from '../../../cli/serving/data-lock.ts';
 import { refuseForeignData } from '../../../cli/serving/foreign-data.ts';
@@ -34,19 +34,6 @@ it('MEMORY_BUDGET_BYTES is 256 MiB by default, and at least 32 MiB', () => {
   expect(['', '1073741824'].map(budgetOf)).toEqual([256 * 2 ** 20, 2 ** 30]);
   for (const invalid of ['1000000', '1GB'])
     expect(() => budgetOf(invalid)).toThrow('at least 33554432');
-});
-
-it('warns of an identity provider on a server that is open by default', () => {
-  const provider = { JWT_KEYS: 'https://id.test', JWT_ISSUER: 'i', JWT_AUDIENCE: 'a' };
-  const warningsOf = (env: Record<string, string>) => {
-    using warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-    settingsFromEnvironment(env);
-    return warn.mock.calls.flat();
-  };
-  expect(warningsOf(provider)).toEqual([expect.stringContaining('without a token have full')]);
-  for (const choice of [{ API_TOKEN: 's' }, { OPEN_DEFAULT: 'false' }, { OPEN_DEFAULT: 'true' }])
-    expect(warningsOf({ ...provider, ...choice })).toEqual([]);
-  expect(warningsOf({})).toEqual([]);
 });
 
 describe('API_TOKEN', () => {

@@ -74,7 +74,7 @@ it.skipIf(!hasPrograms || !hasOwnNamespace)(
       const cluster = names.map((name, at) => `${name}=http://${hostOf(at)}:2380`).join();
       const programs = namespaces.map((namespace, at) => {
         const args = ['--name', names[at] ?? '', '--initial-cluster', cluster];
-        const env = { HOST: hostOf(at) };
+        const env = { HOST: hostOf(at), OPEN_DEFAULT: 'true' };
         return Program.start('scripts/serve.ts', {
           args,
           env,

@@ -68,7 +68,12 @@ const ignored: readonly HttpEdgeCase[] = [
   rangeCase('an answer in protobuf', { headers: { Accept: 'application/x-protobuf' } }),
   rangeCase('a packed answer', { headers: { 'Accept-Encoding': 'gzip' } }),
   rangeCase('a body that says it is packed', { headers: { 'Content-Encoding': 'gzip' } }),
-  rangeCase('a page of another origin', { headers: { Origin: 'https://a.example' } }),
+  rangeCase('a page of another origin', {
+    headers: { Origin: 'https://a.example' },
+    expected: { status: 403, type: json, code: 7 },
+    expectedFrom34: isRange,
+    better: 'any page that the operator opens could read and delete the keys',
+  }),
   rangeCase('metadata', { headers: { 'Grpc-Metadata-X': '1', 'X-Forwarded-For': '192.0.2.1' } }),
   rangeCase('another method in a header', { headers: { 'X-HTTP-Method-Override': 'GET' } }),
   rangeCase('no timeout', { headers: { 'Grpc-Timeout': '' } }),
