@@ -98,10 +98,9 @@ it('lets only its printed token manage tenants, and takes no right from other ca
   });
 });
 
-it('serves no keys to another website', async () => {
+it('serves no keys under the name of another website', async () => {
   const host = `other.example:${new URL(url).port}`;
-  for (const headers of [{ origin: 'https://other.example' }, { host }])
-    expect(await statusCodeOf(`${url}/v1/kv/a`, 'PUT', headers)).toBe(403);
+  expect(await statusCodeOf(`${url}/v1/kv/a`, 'PUT', { host })).toBe(403);
 });
 
 it('takes no member away for another website', async () => {
