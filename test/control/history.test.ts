@@ -117,7 +117,7 @@ describe('rule 20: only new tenants compact by default', () => {
     await site.backUp();
     const backup = site.bucket.names('acme/').at(-1);
     for (const name of ['unused', 'new', 'chosen'])
-      await site.must('POST', `${path(name)}/restore`, { backup });
+      await site.must('POST', `${path(name)}/restore`, { backup, other_origin: true });
     await expectPolicy(site, 'all', 'unused', 'new');
     await expectPolicy(site, 'fit', 'chosen');
   });

@@ -114,6 +114,10 @@ export function defineRestore(tenants: Command): void {
         'replace tenants that have data; their data is kept like that of a deleted tenant, and their API tokens stop working',
       )
       .option(
+        '--other-origin',
+        'allow a backup of another tenant, or of an earlier tenant with this name, to replace [name]',
+      )
+      .option(
         '--revive <names>',
         'with --all, bring back these purged tenants (comma-separated)',
         (names) => names.split(','),
@@ -121,7 +125,7 @@ export function defineRestore(tenants: Command): void {
       .option('--dry-run', 'show what would be restored, and change nothing')
       .option(
         '--without-registry',
-        'restore from backups that lack the list of tenants and their settings, such as those of version 0.1.0',
+        'restore from backups that lack the list of tenants and their settings, such as those of "tenants backup"',
       )
       .option(
         '--dismiss',
@@ -132,9 +136,10 @@ export function defineRestore(tenants: Command): void {
       connection,
       name: string | undefined,
       backup: string | undefined,
-      flags: RestoreFlags,
+      flags: RestoreFlags & { readonly otherOrigin?: true },
     ) => {
       const { all, at, deployment, dryRun, withoutRegistry, dismiss } = flags;
+      if (all && flags.otherOrigin) throw new Error('--other-origin cannot be used with --all');
       if (all && name === undefined) return restoreAll(connection, flags);
       if (all || name === undefined || backup === undefined)
         throw new Error('give either a name and a backup, or --all');
@@ -148,7 +153,7 @@ export function defineRestore(tenants: Command): void {
       const { calls } = adminEndpoint(connection);
       const [path, body] = [
         `${tenantPath(name)}/restore`,
-        JSON.stringify({ backup, replace: flags.replace }),
+        JSON.stringify({ backup, replace: flags.replace, other_origin: flags.otherOrigin }),
       ];
       const response = await calls.open({ method: 'POST', path, kind: 'write', body }, noTimeout());
       const restored = (await response.json()) as Json;

@@ -54,8 +54,8 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
           <>
             <NameField value={`${tenant.slice(0, 54)}-restored`} />
             <p class="soft">
-              The name must be unused or belong to an empty tenant. A copy needs its own erasure,
-              because erasing the original does not remove it.
+              The name must be unused. A copy needs its own erasure, because erasing the original
+              does not remove it.
             </p>
           </>
         )}
@@ -72,7 +72,7 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
 function confirmReplacement({ tenant, taken_at: takenAt, owner }: Backup): Promise<boolean> {
   const loss =
     owner === 'former'
-      ? 'This backup is from before an earlier restore, or from another customer who had the same name. The tenant loses all its current data.'
+      ? 'This backup is from an earlier tenant with this name, and is refused if that was another customer. The tenant loses all its current data.'
       : `The tenant loses every change since ${formatTimestamp(Date.parse(takenAt))}.`;
   return confirmAction({
     action: "Replace the tenant's data",

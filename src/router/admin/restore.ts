@@ -35,6 +35,7 @@ import {
 import { readRecord } from '../../control/rows/records.ts';
 import { countVoters, tenantForFreeName, UnreachableSlots } from '../../control/tenants/create.ts';
 import { replaceableRecord } from '../../control/tenants/current.ts';
+import { TenantError } from '../../control/tenants/errors.ts';
 import { findOutage, type Outage } from '../../control/tenants/founders.ts';
 import { envAtHome } from '../../control/tenants/home.ts';
 import { firstIdOf } from '../../control/tenants/names.ts';
@@ -158,6 +159,8 @@ export const restoreBody = requestObject({
   backup: v.string(),
   /** Also replaces a tenant that has data. That data is kept like a deleted tenant's. */
   replace: v.optional(v.boolean(), false),
+  /** Allows replacing a tenant with a backup that is not known to be its own. */
+  other_origin: v.optional(v.boolean(), false),
 });
 
 /**
@@ -167,7 +170,7 @@ export const restoreBody = requestObject({
 export async function restoreBackup(
   call: Call,
   name: string,
-  { backup, replace }: v.InferOutput<typeof restoreBody>,
+  { backup, replace, other_origin }: v.InferOutput<typeof restoreBody>,
   keepGoing: KeepAlive,
 ): Promise<Response> {
   await requireApiToken(call, tenantNameOf(name));
@@ -175,10 +178,20 @@ export async function restoreBackup(
   await requireApiToken(call, backup.split(/[./]/)[0] ?? '');
   const { frames, jurisdiction } = await openBackup(call.env, backup);
   const source = { frames, refuse: (refusal: Response) => refusal };
+  const savedId = await savedIdOf(call, name, backup);
+  // All groups of `default` belong to one customer.
+  const isOwnDefault = name === defaultTenant && ownerOf(backup)?.name === name;
+  const check = (record: TenantRecord | null) => {
+    // Without `replace`, a tenant that has no record must be empty, so it is no customer's yet.
+    if (record === null || (record.modRevision === 0n && !replace)) return;
+    if (!other_origin && !isOwnDefault && savedId !== originOf(record.tenant).id)
+      throw otherOriginError(record.tenant, backup);
+  };
   return restoreNamed(call, name, () => source, { bump_revision: null, replace }, keepGoing, {
     jurisdiction,
     origin: await originOfBackup(call, name, backup),
-    savedId: await savedIdOf(call, name, backup),
+    savedId,
+    check,
   });
 }
 
@@ -189,18 +202,20 @@ async function savedIdOf(call: Call, name: string, backup: string): Promise<Tena
   return originOfId(call, name, owner.id as TenantId);
 }
 
-/** `replaced` may be a living customer's tenant, which must not be purged. */
-function originWarning(
-  tenant: Tenant,
-  savedId: TenantId | null,
-  replaced: TenantRecord | null,
-): string | undefined {
+function otherOriginError(tenant: Tenant, backup: string): TenantError {
+  const { name } = tenant;
+  const owner =
+    ownerOf(backup)?.name === name
+      ? `may belong to an earlier tenant named ${name}`
+      : 'belongs to another tenant';
+  const message = `${name} was not replaced, because the backup ${backup} ${owner}; choose one of its own backups, or restore under an unused name. If ${name} should get this data, pass --other-origin ("other_origin": true)`;
+  return new TenantError('exists', message, tenant);
+}
+
+function originWarning(tenant: Tenant, savedId: TenantId | null): string | undefined {
   const { id } = originOf(tenant);
   if (savedId === null || savedId === id) return undefined;
-  const advice = replaced
-    ? `The backup may be another customer's. If it replaced data, undo that with \`quorate tenants undelete ${tenant.name} ${replaced.tenant.id} --replace\``
-    : `To keep the backup's ID, purge ${tenant.name} and restore the backup again without creating the tenant first`;
-  return `the backup belongs to the ID ${savedId}, which will neither open nor erase the restored data, because ${tenant.name} has the origin ${id}. ${advice}`;
+  return `the backup belongs to the ID ${savedId}, which will neither open nor erase the restored data, because ${tenant.name} has the origin ${id}`;
 }
 
 /** A tenant that is restored from its own backup keeps its origin, which certificates and stored IDs name. */
@@ -225,7 +240,7 @@ interface Inherited {
 interface RestoreOptions extends Inherited {
   /** The ID under which an application knows the backup's customer. */
   readonly savedId?: TenantId | null;
-  /** Gets the record that has the name, and throws Refusal if the caller may not take its place. */
+  /** Gets the record that has the name, and throws if the caller may not take its place. */
   readonly check?: (record: TenantRecord | null) => void;
 }
 
@@ -269,7 +284,7 @@ async function restoreNamed(
   const restored = { ...original, env: envFor(env, tenant), tenant: tenant.id };
   const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace, outage });
   await hooks.beforeUpload();
-  const warning = originWarning(tenant, savedId, query.replace ? record : null);
+  const warning = originWarning(tenant, savedId);
   const source = { ...openSource(), warning };
   return restoreTenant(restored, source, query, keepGoing, hooks);
 }

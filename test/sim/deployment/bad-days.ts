@@ -20,7 +20,7 @@ function waysToRenew(run: Run, name: string, backup: string): (() => Promise<Act
     act(run, name, 'take', 'POST', path, body);
   const free = () => act(run, name, 'free', 'DELETE', pathOf(name));
   return [
-    () => take(`${pathOf(name)}/restore`, { backup, replace: true }),
+    () => take(`${pathOf(name)}/restore`, { backup, replace: true, other_origin: true }),
     () => take(`${pathOf(name)}/replace`, {}),
     () => free().then(() => take(`${pathOf(name)}/restore`, { backup })),
     () => free().then(() => take(`${pathOf(defaultTenant)}/clone`, { as: name })),

@@ -171,7 +171,7 @@ export const adminOperations: Operations = {
     },
   },
   'POST /admin/tenants/{name}/restore': {
-    text: 'Restore a backup. Creates a new tenant from the backup, or replaces an empty one. With `replace`, it also replaces one that has data, whose API tokens then stop working. No tokens are restored.',
+    text: 'Restore a backup. Creates a new tenant from the backup, or replaces an empty one. With `replace`, it also replaces one that has data, whose API tokens then stop working. No tokens are restored. An existing tenant accepts only its own backups, unless `other_origin` is set.',
     problems: ['backup-not-found', 'backup-storage-failed', 'bad-snapshot', 'tenant-exists'],
     path: '/admin/tenants/acme-restored/restore',
     body: { backup },
