@@ -402,7 +402,12 @@ export function operatorName({ credentials }: ControlContext): string {
 }
 
 function auditOf(context: ControlContext, [action, subject, detail]: AuditEvent): AuditEntry {
-  const text = JSON.stringify(detail);
+  // A label's value may identify a customer, and an erasure cannot remove an entry, so only the names are logged.
+  const text = JSON.stringify(detail, (field, value) => {
+    if (field !== 'labels' || value === null || value === undefined) return value;
+    const names = Object.keys(value);
+    return names.length > 0 ? names : undefined;
+  });
   return create(AuditEntrySchema, {
     timeMs: BigInt(dateMs()),
     who: operatorName(context),

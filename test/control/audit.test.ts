@@ -61,7 +61,7 @@ test('the audit log records every change and who made it', async () => {
   const { entries } = (await send('GET', '/admin/audit?before=4&limit=2')).json;
   expect(entries).toMatchObject([
     { number: 3, client: '192.0.2.7', detail: { id: 'acme', state: 'suspended' } },
-    { number: 2, client: '192.0.2.7', detail: { id: 'acme', labels: { plan: 'gold' } } },
+    { number: 2, client: '192.0.2.7', detail: { id: 'acme', labels: ['plan'] } },
   ]);
 });
 

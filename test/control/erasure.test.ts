@@ -295,3 +295,53 @@ test("the client names a customer's copies, purges them by ID, and erases", asyn
   await site.world.settle(steps());
   expect(await listed(site, '?state=deleted')).toMatchObject([{ id: 'acme' }]);
 });
+
+test("the audit log keeps no value of an erased customer's labels", async () => {
+  const site = await deployed([]);
+  await create(site, 'acme', 'v', { labels: { owner: 'user-4711' } });
+  await site.must('PATCH', acme, { labels: { email: 'ann@example.com' } });
+  await erase(site, 'acme');
+  const log = JSON.stringify(await site.must('GET', '/admin/audit'));
+  expect(log).toMatch(/"email".*"owner"|"owner".*"email"/);
+  expect(log).not.toMatch(/user-4711|ann@example/);
+});
+
+describe.each(['a free name', 'a tenant that was created again'])(
+  "a customer's file that is uploaded into %s",
+  (target) => {
+    async function uploaded() {
+      const site = await deployed(['acme']);
+      await site.backUp();
+      const body = site.bucket.objects.get(filesOf(site)[0] as string);
+      await site.must('DELETE', acme);
+      if (target !== 'a free name') await site.must('PUT', acme, {});
+      const upload = { method: 'POST', headers: { authorization: 'Bearer secret' }, body };
+      expect((await site.world.settle(site.fetch('/t/acme/v1/restore', upload)))?.status).toBe(201);
+      await backUp(site);
+      const { origin } = await site.must('GET', acme);
+      const { status, json } = await site.call('POST', '/admin/erasures', { id: 'acme' });
+      expect([status, json.detail]).toEqual([409, expect.stringContaining(`erase ${origin.id}`)]);
+      return { site, copy: origin.id };
+    }
+
+    test('stops the erasure until it is erased too', async () => {
+      const { site, copy } = await uploaded();
+      expect(await erase(site, copy)).toMatchObject(complete);
+      expect(await erase(site, 'acme')).toMatchObject(complete);
+      await expectErased(site);
+    });
+
+    test('stays if the operator keeps it', async () => {
+      const { site, copy } = await uploaded();
+      expect(await erase(site, 'acme', { keep: [copy] })).toMatchObject(complete);
+      await site.world.pass(5 * minute);
+      expect([await read(site, 'acme'), site.bucket.names('acme/')]).toEqual(['acme', []]);
+    });
+
+    test('leaves unproven backups if it is only purged', async () => {
+      const { site } = await uploaded();
+      await site.must('DELETE', `${acme}?purge=1`);
+      expect((await erase(site, 'acme')).unproven).not.toEqual([]);
+    });
+  },
+);

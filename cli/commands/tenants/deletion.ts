@@ -42,6 +42,12 @@ export function defineDelete(tenants: Command): void {
   );
 }
 
+interface EraseFlags {
+  readonly name?: string;
+  readonly backups?: string;
+  readonly keep?: string;
+}
+
 export function defineErase(tenants: Command): void {
   defineAction(
     tenants
@@ -50,10 +56,14 @@ export function defineErase(tenants: Command): void {
         "permanently delete a customer's tenant, its copies and their backups; <id> is any ID that the tenant has had",
       )
       .option('--name <name>', "the tenant's name, if an error asks for it")
-      .option('--backups <ids>', 'also delete these unproven backups, separated by commas'),
+      .option('--backups <ids>', 'also delete these unproven backups, separated by commas')
+      .option(
+        '--keep <ids>',
+        'keep these possible copies, if an error asks for it, separated by commas',
+      ),
     'quorate tenants erase acme',
-    async (connection, id: string, { name, backups }: { name?: string; backups?: string }) => {
-      const body = { id, name, backups: backups?.split(',') };
+    async (connection, id: string, { name, backups, keep }: EraseFlags) => {
+      const body = { id, name, backups: backups?.split(','), keep: keep?.split(',') };
       const report = await requestJson<Admin['erasure']>(
         adminEndpoint(connection),
         'POST',

@@ -46,7 +46,12 @@ export const moveSchema = v.strictObject({
 });
 export type Move = v.InferOutput<typeof moveSchema>;
 
-export const originEntries = { id: tenantId, is_first: v.boolean() };
+export const originEntries = {
+  id: tenantId,
+  is_first: v.boolean(),
+  /** A restore may have given the tenant the data of an earlier tenant with its name (control/erasure/erase.ts). */
+  may_be_copy: v.optional(v.literal(true)),
+};
 
 export const tenantSchema = v.strictObject({
   name: v.string(),

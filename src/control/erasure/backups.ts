@@ -9,6 +9,7 @@ import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import { readSavedGroups, recordedGroups } from '../backups/groups.ts';
 import { destinationsToRead, listWithin } from '../backups/storage.ts';
 import type { ControlContext } from '../registry.ts';
+import { readFormerId } from '../rows/former-id.ts';
 import { type Customer, originOfId } from './customer.ts';
 
 export type BackupReport = Pick<
@@ -19,6 +20,8 @@ export type BackupReport = Pick<
 export interface Erasure extends Customer {
   /** The IDs of unproven backups that the caller has attributed to the customer. */
   readonly backups: readonly string[];
+  /** The origins of possible copies that the caller has attributed to other customers. */
+  readonly keep?: readonly string[];
 }
 
 type Owner = 'customer' | 'other' | 'unproven';
@@ -28,10 +31,17 @@ const filesPerBatch = 100;
 /** A bucket that refuses this many deletes in a row probably refuses all newer ones too. */
 const refusalsMax = 3;
 
-export function ownersInRegistry(context: ControlContext, { name, origin }: Customer): FindOwner {
+export function ownersInRegistry(
+  context: ControlContext,
+  { name, origin, keep }: Erasure,
+): FindOwner {
   return async (id, group) => {
     const known = id === origin ? origin : await originOfId(context, name, id);
-    if (known !== origin) return known === null ? 'unproven' : 'other';
+    if (known === null) return 'unproven';
+    if (known !== origin) {
+      const mayBeCopy = (await readFormerId(context, known))?.origin.may_be_copy;
+      return mayBeCopy && !keep?.includes(known) ? 'unproven' : 'other';
+    }
     if (id !== name) return 'customer';
     const { saved } = await readSavedGroups(context, name);
     const groups = [...(saved?.groups ?? []), ...(await recordedGroups(context, name))];

@@ -87,11 +87,16 @@ export async function copiesOf(
   context: ControlContext,
   { name, origin }: Customer,
 ): Promise<TenantRecord[]> {
+  return (await recordsNamed(context, name)).filter(({ tenant }) => originOf(tenant).id === origin);
+}
+
+/** The records of all tenants that have had the name and are not purged yet, beginning with its holder. */
+export async function recordsNamed(context: ControlContext, name: string): Promise<TenantRecord[]> {
   const holder = await readAnyRecord(context, name);
   const deleted = (await deletedRowsOf(context, name)).map(parseRecord);
   // An undeletion may have moved a record during the scan.
   const records = [holder, await readAnyRecord(context, name), ...deleted]
     .filter((record) => record !== null)
-    .filter(({ tenant }) => tenant.name === name && originOf(tenant).id === origin);
+    .filter(({ tenant }) => tenant.name === name);
   return [...new Map(records.map((record) => [record.tenant.id, record])).values()];
 }

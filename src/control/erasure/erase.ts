@@ -26,7 +26,7 @@ import { tenantRestoreKey } from '../rows/tenant-restore.ts';
 import { deleteTenant } from '../tenants/delete.ts';
 import { TenantError } from '../tenants/errors.ts';
 import { type Erasure, eraseBackups, ownersInRegistry } from './backups.ts';
-import { copiesOf, findCustomer, nameOfId } from './customer.ts';
+import { type Customer, copiesOf, findCustomer, nameOfId, recordsNamed } from './customer.ts';
 
 type Report = Admin['erasure'];
 
@@ -34,6 +34,7 @@ export interface ErasureSpec {
   readonly id: TenantId;
   readonly name?: string | undefined;
   readonly backups: readonly string[];
+  readonly keep: readonly string[];
 }
 
 const erasureKey = (origin: string) => `erasures/${origin}`;
@@ -46,7 +47,7 @@ const erasureSchema = v.object({
 
 /** Throws TenantError and RegistryError, but not once the erasure has been recorded. */
 export async function eraseCustomer(context: ControlContext, spec: ErasureSpec): Promise<Report> {
-  const { id, backups } = spec;
+  const { id, backups, keep } = spec;
   if (isDefaultId(id) || spec.name === defaultTenant)
     throw new TenantError('invalid', `${defaultTenant} cannot be erased; purge it instead`);
   const name = await nameOfId(context, id, spec.name);
@@ -54,15 +55,33 @@ export async function eraseCustomer(context: ControlContext, spec: ErasureSpec):
   if (name !== (spec.name ?? name))
     throw new TenantError('invalid', `the ID ${id} belongs to ${name}, not to ${spec.name}`);
   const customer = await findCustomer(context, name, id);
+  await refusePossibleCopy(context, customer ?? { name, origin: id }, keep);
   if (customer === null) return eraseUnknown(context, { name, origin: id, backups });
   const holder = (await readAnyRecord(context, name))?.tenant;
-  const erasure = await retryOnConflict(() => record(context, { ...customer, backups }));
+  const erasure = await retryOnConflict(() => record(context, { ...customer, backups, keep }));
   const report = await erase(context, erasure);
   if (holder && originOf(holder).id !== customer.origin)
     report.warnings.push(
       `the tenant that is now named ${name} has another origin, so it was not erased`,
     );
   return report;
+}
+
+/**
+ * A file does not record its tenant, so a tenant that was restored from one under the customer's name has another
+ * origin, but may have the customer's data. Only the operator knows. Throws TenantError.
+ */
+async function refusePossibleCopy(
+  context: ControlContext,
+  { name, origin }: Customer,
+  keep: readonly string[],
+): Promise<void> {
+  for (const { tenant } of await recordsNamed(context, name)) {
+    const { id, may_be_copy } = originOf(tenant);
+    if (!may_be_copy || id === origin || keep.includes(id) || tenant.state === 'purging') continue;
+    const message = `nothing was erased, because the tenant ${name} with the origin ${id} was restored from a file or another origin's backup, and may have this customer's data. If it does, erase ${id} first. Otherwise pass --keep ${id} ("keep": ["${id}"])`;
+    throw new TenantError('exists', message, tenant);
+  }
 }
 
 export const erasureReconciler: Reconciler = {

@@ -234,6 +234,7 @@ async function originOfBackup(call: Call, name: string, backup: string): Promise
  */
 interface Inherited {
   readonly jurisdiction?: Jurisdiction | null;
+  /** Null for the backup of another name, and absent for an upload. */
   readonly origin?: Origin | null;
 }
 
@@ -276,9 +277,13 @@ async function restoreNamed(
     await checkReplaceable(call(), record);
     if (!query.replace) await checkEmpty(call(), record.tenant, outage);
   }
-  const tenant = record
+  const target = record
     ? successorToRestore(record.tenant, query.replace)
     : await tenantToCreate(call(), name, inherited, outage);
+  const isUpload = inherited.origin === undefined;
+  const isOtherOrigin =
+    inherited.origin && (savedId ?? inherited.origin.id) !== originOf(target).id;
+  const tenant = isUpload || isOtherOrigin ? asPossibleCopy(target) : target;
   await closePredecessors(call(), tenant);
   const env = record ? await envAtHome(call(), record) : original.env;
   const restored = { ...original, env: envFor(env, tenant), tenant: tenant.id };
@@ -297,6 +302,13 @@ function successorToRestore(holder: Tenant, replace: boolean): Tenant {
   const isInPlace = replace || holder.replaced !== undefined;
   const default_history = isInPlace ? holder.default_history : undefined;
   return { ...successorOf(holder), default_history };
+}
+
+/** Marks a tenant that reuses a name, so that the erasure of an earlier customer does not overlook it. */
+function asPossibleCopy(tenant: Tenant): Tenant {
+  const origin = originOf(tenant);
+  if (origin.is_first || tenant.name === defaultTenant) return tenant;
+  return { ...tenant, origin: { ...origin, may_be_copy: true } };
 }
 
 async function tenantToCreate(

@@ -64,6 +64,7 @@ export const erasureBody = requestObject({
     ),
     [],
   ),
+  keep: v.optional(v.pipe(v.array(tenantId), v.maxLength(100)), []),
 });
 
 const clusterIdRule = 'must be an unsigned 64-bit number in decimal';

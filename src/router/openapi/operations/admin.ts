@@ -123,7 +123,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/erasures': {
     text: 'Erase a customer. Purges a tenant and its copies, and permanently deletes their backups.',
-    problems: ['tenant-not-found', 'backup-storage-failed'],
+    problems: ['tenant-not-found', 'tenant-exists', 'backup-storage-failed'],
     path: '/admin/erasures',
     body: { id: 'acme-yesterday' },
     response: {
