@@ -54,6 +54,10 @@ test("a tenant accepts the backups of all its IDs, and the name's next customer 
   for (const backup of [first, second])
     expect(await restore(site, 'acme', { backup, replace: true })).toMatchObject(refused);
   expect(await read(site, 'acme')).toBe('next');
-  const { json } = await restore(site, 'acme', { backup: first, replace: true, other_origin: true });
+  const { json } = await restore(site, 'acme', {
+    backup: first,
+    replace: true,
+    other_origin: true,
+  });
   expect(json.warning).toMatch('the ID acme, which will neither open nor erase');
 });

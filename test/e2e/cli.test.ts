@@ -497,11 +497,10 @@ describe('operators', () => {
     expect((await run(usage)).out).toMatch(/^\d{4}-\d\d-\d\d +acme +\d/m);
     expect((await run([...usage, '--csv'])).out).toMatch(/^day,name,id,.*\r\n[\d-]+,acme,acme,\d/);
     const backup = ['tenants', 'backup', file('backups'), '--keep', '1 daily', '--json'];
-    const { out, errors } = await run(backup);
-    expect(errors).toContain('add --include-default');
+    const { out } = await run(backup);
     const { saved, failures } = JSON.parse(out);
     expect([saved.map(({ name }: { name: string }) => name), failures]).toEqual([
-      ['acme', 'acme-then'],
+      ['acme', 'acme-then', 'default'],
       0,
     ]);
     expect((await run(['restore', saved[0].file, '--tenant', 'again'])).code).toBe(0);

@@ -3,6 +3,8 @@
 import type { Command } from 'commander';
 import { futureWarning, isFromFuture } from '../../../src/backup/rule.ts';
 import { ownerOf } from '../../../src/backup/saved.ts';
+import { defaultTenant } from '../../../src/common/protocol/member.ts';
+import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { dateMs } from '../../../src/common/runtime/clock.ts';
 import type { Rule } from '../../../src/common/settings/settings.ts';
 import { backUp, keepRule } from '../backup.ts';
@@ -10,11 +12,12 @@ import { warn } from '../flags.ts';
 import { print, table } from '../output.ts';
 import {
   adminEndpoint,
+  adminTimeoutMs,
   type Json,
   listAll,
   listLastingTenants,
+  requestJson,
   tenantPath,
-  warnOfImplicitTenants,
 } from '../requests.ts';
 import {
   backupStatusOf,
@@ -29,13 +32,15 @@ import {
 import { defineAction } from '../run.ts';
 import { noTimeout } from '../snapshot.ts';
 
+/** A new tenant has no data yet. One that stays in this state may be an adopted, recovered or restored tenant that has. */
+const isStuckInCreation = ({ state, created_at }: Tenant) =>
+  state === 'creating' && dateMs() - Date.parse(created_at) > adminTimeoutMs;
+
 export function defineBackup(tenants: Command): void {
   defineAction(
     tenants
       .command('backup <destination>')
-      .description(
-        'back up each tenant that has changed since its last backup, except "default" and implicit tenants',
-      )
+      .description('back up each tenant that has changed since its last backup')
       .addHelpText(
         'after',
         '\nThe destination is a directory, or s3://bucket/prefix with the AWS_* variables.\nTo encrypt the backups, set QUORATE_BACKUP_KEYS.',
@@ -45,16 +50,28 @@ export function defineBackup(tenants: Command): void {
         'backups to keep, like "24 hourly, 7 daily"; the others are deleted',
         keepRule,
       )
-      .option('--include-default', 'also back up the tenant "default"'),
+      .option('--include-default', 'back up the tenant "default" too', true)
+      .option('--no-include-default', 'leave out the tenant "default"'),
     "quorate tenants backup /var/backups/quorate --keep '24 hourly, 7 daily'",
-    async (connection, destination: string, flags: { keep?: Rule; includeDefault?: true }) => {
-      const all = await listLastingTenants(
-        connection,
-        flags.includeDefault && { include: 'default' },
+    async (connection, destination: string, flags: { keep?: Rule; includeDefault: boolean }) => {
+      // The server first looks for implicit tenants that have not reported yet.
+      const headers = { prefer: 'discover' };
+      await requestJson(
+        adminEndpoint(connection),
+        'GET',
+        '/admin/tenants?limit=1',
+        undefined,
+        headers,
       );
-      if (!flags.includeDefault) warn('the tenant "default" is left out; add --include-default');
-      await warnOfImplicitTenants(connection);
-      return backUp(connection, all as never, destination, flags);
+      const listed = await listLastingTenants(connection, { include: 'all' });
+      const all = listed.filter(({ name }) => flags.includeDefault || name !== defaultTenant);
+      const code = await backUp(connection, all, destination, flags);
+      const stuck = all.filter(isStuckInCreation);
+      for (const { name } of stuck)
+        console.error(
+          `${name}: it was not saved, because its creation or restore is unfinished; see \`quorate jobs --failing\``,
+        );
+      return stuck.length > 0 ? 4 : code;
     },
   );
 }

@@ -16,7 +16,7 @@ export const callMs = 10_000;
 export const hasTime = ({ deadline }: ControlContext) => remainingMs(deadline) > reserveMs;
 
 /** Work that has started is finished and recorded even if the step's time is over. */
-export const withOwnDeadline = (context: ControlContext): ControlContext => ({
+export const withOwnDeadline = <Context extends ControlContext>(context: Context): Context => ({
   ...context,
   deadline: startDeadline(callMs, steadyMs()),
 });

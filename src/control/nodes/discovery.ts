@@ -1,6 +1,6 @@
 /**
- * Finds the implicit tenants that have been idle since a release in which they sent no reports. Self-hosted nodes
- * list their tenants, but Cloudflare does not.
+ * Finds the implicit tenants that have not reported to the registry: new ones, and those that have been idle since a
+ * release in which they sent no reports. Self-hosted nodes list their tenants, but Cloudflare does not.
  */
 
 import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
@@ -10,11 +10,13 @@ import { steadyMs } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
+import { withOwnDeadline } from '../jobs/budget.ts';
 import {
   type ControlContext,
   commit,
   ignoreConflict,
   implicitKey,
+  readKeys,
   readRow,
   tenantKey,
 } from '../registry.ts';
@@ -22,6 +24,7 @@ import { mayBeImplicit, reportOfImplicit } from '../rows/implicit.ts';
 import { retiredKey } from '../rows/record.ts';
 import { tenantsOf } from './tenants.ts';
 
+const namesAtOnce = 32;
 const workMs = 10_000;
 const retryMs = 60_000;
 const cache = perIsolate(() => ({ nextSearchAt: 0 }));
@@ -48,8 +51,23 @@ export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
   }
 }
 
+/** Lists every implicit tenant that has data and a member on a reachable node. Throws RegistryError. */
+export async function discoverAllImplicit(context: ControlContext): Promise<void> {
+  const ids = await possibleImplicitTenants(context.env);
+  for (let at = 0; at < ids.length; at += namesAtOnce) {
+    const batch = ids.slice(at, at + namesAtOnce);
+    const own = withOwnDeadline(context);
+    const known = new Set((await readKeys(own, batch.flatMap(keysOf))).map(({ key }) => key));
+    const unknown = batch.filter((id) => !keysOf(id).some((key) => known.has(key)));
+    await Promise.all(unknown.map((id) => discoverImplicit(own, id)));
+  }
+}
+
+/** The registry knows a name if it has any of these rows. */
+const keysOf = (id: TenantId) => [implicitKey(id), tenantKey(id), retiredKey(id)];
+
 export async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
-  const keys = [implicitKey(id), tenantKey(id), retiredKey(id)];
+  const keys = keysOf(id);
   for (const key of keys) if ((await readRow(context, key)) !== null) return;
   const report = await reportOfImplicit(context.env, id);
   if (report === null) return;

@@ -1,6 +1,6 @@
 /**
  * GET /admin/tenants and /admin/tenants/{name}. The data comes from the registry, so no tenant is
- * contacted, except to learn its regions.
+ * contacted, except to learn its regions, or with `Prefer: discover` if the registry does not know it yet.
  */
 
 import { nodeList } from '../../common/cluster/node-list.ts';
@@ -8,6 +8,8 @@ import { pingAllNodes } from '../../common/cluster/nodes.ts';
 import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import { tenantStates } from '../../common/responses/tenant.ts';
 import { configOf } from '../../common/settings/config.ts';
+import { withOwnDeadline } from '../../control/jobs/budget.ts';
+import { discoverAllImplicit } from '../../control/nodes/discovery.ts';
 import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
 import { registryAttention } from '../../control/registry-attention.ts';
 import { readAnyRecord } from '../../control/rows/implicit.ts';
@@ -91,7 +93,9 @@ export async function listTenants(
   original: Call,
   query: QueryOf<typeof tenantsQuery>,
 ): Promise<Response> {
-  const call = await withUnreachableNodes(original);
+  const discovers = original.request.headers.get('prefer') === 'discover';
+  if (discovers) await discoverAllImplicit(original);
+  const call = await withUnreachableNodes(discovers ? withOwnDeadline(original) : original);
   if (query.sort !== null || query.attention) return overview(call, query);
   if (query.cursor?.includes('.')) throw new Refusal('bad-request', cursorMismatch);
   const pageSize = query.limit ?? pageDefault;
