@@ -2,14 +2,12 @@
  * Decides which backup has the newer data. The date normally decides, but a fast clock gives old data a late
  * date. The revision cannot decide alone either, because it falls when a data directory is rolled back.
  */
+import { recoveredRevisionMin } from '../common/keys/revision-floor.ts';
 import { isFromFuture } from './rule.ts';
 import type { Backup } from './saved.ts';
 
 type Saved = Pick<Backup, 'name' | 'atMs' | 'group' | 'revision'>;
 export type BackupOrder = (a: Saved, b: Saved) => number;
-
-/** A recovery raises a tenant's revision far above this (src/common/keys/revision-floor.ts), and writes alone do not. */
-const recoveredRevisionMin = 2 ** 32;
 
 const disagrees = (a: Saved, b: Saved) => a.revision > b.revision && a.atMs < b.atMs;
 const overtakes = (a: Saved, b: Saved) => a.group === b.group && disagrees(a, b);

@@ -189,11 +189,11 @@ scenario('a repeated request finishes a clone long after a recovery', cloudflare
   const clone = () => run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
   const first = clone();
   while (!ledger.current('acme').record?.copy?.isWhole) await fleet.sleep(1);
-  while (!membersOf(fleet.group('acme')).some(({ role }) => role === 'leader'))
-    await fleet.sleep(1);
+  const group = fleet.group(ledger.current('acme').record?.tenant.id ?? '');
+  while (!membersOf(group).some(({ role }) => role === 'leader')) await fleet.sleep(1);
   await fleet.sleep(3);
   // The group gets its settings, but the record is not activated.
-  fleet.blocks.add({ how: 'refuse', affects: (group) => group === '_system' });
+  fleet.blocks.add({ how: 'refuse', affects: (id) => id === '_system' });
   expect((await first).status).toBe(202);
   fleet.blocks.clear();
   await fleet.sleep(3000);

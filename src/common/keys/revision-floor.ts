@@ -10,6 +10,9 @@
 /** 25,000 revisions a second, as an average over the time since the previous restore. */
 export const revisionsPerMs = 25;
 
+/** The floor is always far above this, and writes alone do not reach it. */
+export const recoveredRevisionMin = 2 ** 32;
+
 /** Until then the floor is the wall time itself, which version 0.1.0 uses for recoveries. */
 const steepFromMs = 1_796_083_200_000; // 2026-12-01
 

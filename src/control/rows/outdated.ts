@@ -1,6 +1,7 @@
 /** Detects a record that is behind its group, because a recovery of the registry has lost a change. */
 
 import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
+import { recoveredRevisionMin } from '../../common/keys/revision-floor.ts';
 import { skippedRevisions } from '../../common/protocol/limits.ts';
 import {
   type MemberStatus,
@@ -19,6 +20,13 @@ import {
 import { Unfinished } from '../jobs/job.ts';
 import { type ControlContext, readPage } from '../registry.ts';
 import { deletedKey, hasServed, type Tenant, type TenantRecord } from './record.ts';
+import { restoreKey } from './restore.ts';
+
+/** Whether the registry may have lost tenants, in a disaster recovery or in the recovery of its own quorum. */
+export async function mayHaveLostTenants(context: ControlContext): Promise<boolean> {
+  const { rows, revision } = await readPage(context, restoreKey, '', 1);
+  return rows.length > 0 || revision >= recoveredRevisionMin;
+}
 
 export interface Copies {
   readonly status: GroupStatus;

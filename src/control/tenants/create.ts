@@ -36,6 +36,7 @@ import {
   retryOnConflict,
   tenantKey,
 } from '../registry.ts';
+import { mayHaveLostTenants } from '../rows/outdated.ts';
 import {
   envFor,
   hasReadSettings,
@@ -54,6 +55,7 @@ import {
   checkNameInOutage,
   concludeInOutage,
   prepareInOutage,
+  retireGuessedId,
   withMissingMembers,
 } from './outage.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
@@ -130,7 +132,8 @@ export async function checkCreation(
     return { existing: checkSameSettings(existing, spec) };
   }
   // An adoption skips the rules for new names, because its tenant already has data under the name.
-  if (!spec.adopt) checkNewName(name);
+  if (spec.adopt) await checkNotRetiring(context, name);
+  else checkNewName(name);
   const retired = await readRow(context, retiredKey(name));
   const [isRetired, retiredRevision] = [retired !== null, retired?.modRevision ?? 0n];
   const outage = checksForData && !spec.adopt ? await findOutage(context.env) : null;
@@ -165,7 +168,7 @@ export function checkNewName(name: string): void {
 }
 
 /** Writes the record of a new tenant. Throws Conflict if the name was taken or retired meanwhile. */
-export function insertRecord(
+export async function insertRecord(
   context: ControlContext,
   tenant: Tenant,
   retiredRevision: bigint,
@@ -178,9 +181,13 @@ export function insertRecord(
   const growsWithNodes = hasDefaultSize && tenant.size === 1;
   const due = firstDue(tenant);
   const record = { tenant, due, isResizing: false, growsWithNodes, stateBefore: null, ...start };
+  const retiresName =
+    start.founders ??
+    start.copy?.founders ??
+    (retiredRevision === 0n && (await retireGuessedId(context, tenant)));
   return takeName(context, null, record, {
     unchanged: [[retiredKey(tenant.name), retiredRevision]],
-    put: (start.founders ?? start.copy?.founders) ? [[retiredKey(tenant.name), '']] : [],
+    put: retiresName ? [[retiredKey(tenant.name), '']] : [],
     audit,
   });
 }
@@ -205,8 +212,9 @@ export async function newTenant(
   const { env } = context;
   const { adopt } = spec;
   const { size, regions, jurisdiction } = checkedPlacement(env, spec);
-  const isFirst = !isRetired && !needsRandomId && jurisdiction === null;
-  if (isFirst) await checkNotRetiring(context, name);
+  // An application or a certificate may still name a tenant that a recovery has lost without a trace.
+  const mayBeReused = isRetired || (!adopt && (await mayHaveLostTenants(context)));
+  const isFirst = !mayBeReused && !needsRandomId && jurisdiction === null;
   const tenant: Tenant = {
     name,
     // No id is used twice, so late requests for a deleted tenant never reach the next holder. The
@@ -217,7 +225,7 @@ export async function newTenant(
     ...settingsFrom({ ...spec, size, regions }),
     created_at: new Date().toISOString(),
   };
-  if (!isRetired && tenant.id !== name) tenant.origin = { id: tenant.id, is_first: true };
+  if (!mayBeReused && tenant.id !== name) tenant.origin = { id: tenant.id, is_first: true };
   if (!adopt) checkReadSettings(env, tenant);
   if (jurisdiction !== null) checkJurisdiction(env, tenant.id);
   const move = adopt ? await readGroupMove(context, tenant.id) : null;
@@ -231,8 +239,8 @@ export async function newTenant(
       `adopt: no tenant named ${name} has any data. A tenant with a generated ID cannot be adopted; restore it from a backup instead`,
     );
   if (!adopt && voters.length > 0) throw hasDataError(name);
-  // If OPEN_TENANTS is turned on again, routers would find an earlier implicit tenant under the name.
-  const mayBeImplicit = status !== null && jurisdiction !== null && !isRetired;
+  // With OPEN_TENANTS, now or later, routers would find an earlier implicit tenant under the name.
+  const mayBeImplicit = status !== null && !isFirst && !isRetired;
   if (mayBeImplicit && (await countVoters(env, firstIdOf(name))) > 0) throw hasDataError(name);
   // A creation during an outage has retired the first ID, and was interrupted before it wrote the record.
   if (!adopt && nodeList(env) !== null && status?.members.some(hasDeletionTombstone))

@@ -1,12 +1,15 @@
 /**
  * The parts of a creation during an outage that concern the tenant's name. The tenant gets a random ID
  * (tenants/founders.ts), but routers may still take the name for an older group that is on a node that is down.
+ * A recovered registry generates IDs too, and retires the first ID in the same way.
  *
  * See docs/decisions/names.md#terms for the terms first ID and retired.
  */
 
 import { isInherited } from '../../common/cluster/node-list.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../common/gen/peer_pb.js';
+import { isScratchName } from '../../common/protocol/drill.ts';
+import { foundingSlots } from '../../common/protocol/limits.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
@@ -14,7 +17,7 @@ import { Unfinished } from '../jobs/job.ts';
 import { isSpread } from '../nodes/spread.ts';
 import { type ControlContext, implicitKey, readRow } from '../registry.ts';
 import type { Tenant } from '../rows/record.ts';
-import { hasDataError, TenantError } from './errors.ts';
+import { asNotReady, hasDataError, TenantError } from './errors.ts';
 import {
   chooseFounders,
   type Founding,
@@ -76,7 +79,7 @@ export async function prepareInOutage(
 ): Promise<Founding> {
   try {
     const founding = await chooseFounders(context.env, tenant, outage, start);
-    if (!isRetired) await retireFirstId(context, tenant.name, outage);
+    if (!isRetired) await retireInOutage(context, tenant.name, outage);
     return founding;
   } catch (error) {
     return refuse(tenant.name, outage, error);
@@ -89,13 +92,29 @@ export async function prepareInOutage(
  */
 export async function checkAndRetireFirstId(context: ControlContext, name: string, outage: Outage) {
   await checkNameInOutage(context, name, outage);
-  await retireFirstId(context, name, outage).catch((error) => refuse(name, outage, error));
+  await retireInOutage(context, name, outage).catch((error) => refuse(name, outage, error));
+}
+
+const retireInOutage = (context: ControlContext, name: string, outage: Outage) =>
+  retireFirstId(context, name, reachableSlots(context.env, firstIdOf(name), outage));
+
+/**
+ * Call this while all nodes are up, before a name that is not retired gets a tenant. If the tenant has a generated ID
+ * and routers guess the first one, retires that and returns true. Throws TenantError.
+ */
+export async function retireGuessedId(context: ControlContext, { name, id }: Tenant) {
+  if (id === name || !configOf(context.env).openTenants || isScratchName(name)) return false;
+  await retireFirstId(context, name, foundingSlots).catch(asNotReady);
+  return true;
 }
 
 /** Leaves deletion tombstones under the name, which prevent an implicit tenant and send routers to the registry. */
-async function retireFirstId(context: ControlContext, name: string, outage: Outage): Promise<void> {
+async function retireFirstId(
+  context: ControlContext,
+  name: string,
+  slots: readonly number[],
+): Promise<void> {
   const id = firstIdOf(name);
-  const slots = reachableSlots(context.env, id, outage);
   const retire = { ifUntouched: mayHideGroup(context, slots) };
   // One tombstone stops any new group, so the other slots are left alone if a group got there first.
   for (const batch of [slots.slice(0, 1), slots.slice(1)]) {

@@ -15,7 +15,12 @@ import { TenantError } from './errors.ts';
 import type { Replaced } from './fence.ts';
 import type { Founding, Outage } from './founders.ts';
 import { firstIdOf, rememberId } from './names.ts';
-import { checkAndRetireFirstId, concludeInOutage, prepareInOutage } from './outage.ts';
+import {
+  checkAndRetireFirstId,
+  concludeInOutage,
+  prepareInOutage,
+  retireGuessedId,
+} from './outage.ts';
 import { checkReplaced, replaceTenant } from './replace.ts';
 import { finishChange, finishCreation, tryStep } from './steps.ts';
 import { discardSuccessor, reservedMs, reserveSuccessor } from './successor.ts';
@@ -81,7 +86,10 @@ export class RestoredName {
     }
     const retired = await readRow(context, retiredKey(name));
     this.wasRetired = retired !== null;
-    if (outage && retired === null) await checkAndRetireFirstId(context, name, outage);
+    if (retired === null)
+      await (outage
+        ? checkAndRetireFirstId(context, name, outage)
+        : retireGuessedId(context, tenant));
     this.reserved = await reserveSuccessor(context, tenant, reservedMs, {
       founding,
       unchanged: [
