@@ -67,11 +67,13 @@ async function createWithLaggingFollower(run: Operator, { prepare, send }: Creat
 async function recoverRegistry(
   run: Operator,
   { place, groupId }: ReturnType<typeof membersOf>[number],
+  outage?: Parameters<Operator['fleet']['blocks']['add']>[0],
 ) {
   const registry = run.fleet.group('_system');
   const voters = membersOf(registry).map((member) => member.place);
   for (const slot of voters) if (slot !== place) registry.wipe(slot);
   run.fleet.blocks.clear();
+  if (outage) run.fleet.blocks.add(outage);
   await run.insist('POST', '/t/_system/v1/recover', { place, group: groupId });
   await run.insist('PUT', '/t/_system/v1/members', { voters });
 }
@@ -310,4 +312,59 @@ scenario('an unfinished clone is deleted although its members hang', cloudflare,
   fleet.blocks.add({ how: 'drop', affects: (group) => group === id });
   await cloning;
   expect(await run.ok('DELETE', path)).toMatchObject({ state: 'purging' });
+});
+
+/** Like `loseChange`, but returns right after the recovery. Calls to the tenant's members are refused. */
+async function loseChangeWhileTenantIsDown(
+  run: Operator,
+  creation: Creation,
+  change: () => Promise<unknown>,
+) {
+  const follower = await createWithLaggingFollower(run, creation);
+  const { id } = await run.ok('GET', path);
+  await run.insist('PUT', key, 7);
+  await change();
+  const outage = { how: 'refuse', affects: (group: string) => group === id } as const;
+  await recoverRegistry(run, follower, outage);
+  expect(run.ledger.current('acme').record?.tenant.state).toBe('creating');
+  return id;
+}
+
+describe.for(Object.entries(creations))(
+  'while all members are down after a lost %s',
+  ([, creation]) => {
+    scenario('a deletion keeps the data', creation.setup, async (run) => {
+      const id = await loseChangeWhileTenantIsDown(run, creation, async () => {});
+      expect(await run.ok('DELETE', path)).toMatchObject({ state: 'deleted' });
+      run.fleet.blocks.clear();
+      await run.fleet.sleep(5 * minute);
+      await run.ok('POST', `${path}/undelete`, { id });
+      await run.fleet.sleep(minute);
+      expect((await run.insist('GET', key)).json.value).toBe('7');
+    });
+
+    scenario('no job overwrites newer settings', creation.setup, async (run) => {
+      const settings = { state: 'suspended', quota_bytes: 9_000_000, history: 'all' };
+      const id = await loseChangeWhileTenantIsDown(run, creation, () =>
+        run.ok('PATCH', path, settings),
+      );
+      await run.fleet.sleep(10 * minute);
+      run.fleet.blocks.clear();
+      await run.fleet.sleep(2 * hour);
+      expect(await run.ok('GET', path)).toMatchObject({ id, ...settings });
+      expect((await run.send('GET', key)).status).toBe(403);
+      expect(await failures(run)).toEqual([]);
+    });
+  },
+);
+
+scenario('a clone keeps its record if its request is repeated', cloudflare, async (run) => {
+  await loseChangeWhileTenantIsDown(run, creations.clone, async () => {});
+  await run.send('POST', '/admin/tenants/source/clone', { as: 'acme' });
+  await run.ok('DELETE', '/admin/tenants/source?purge=1');
+  await run.fleet.sleep(10 * minute);
+  run.fleet.blocks.clear();
+  await run.fleet.sleep(2 * hour);
+  expect(await run.ok('GET', path)).toMatchObject({ state: 'active' });
+  expect((await run.ok('GET', key)).value).toBe('7');
 });

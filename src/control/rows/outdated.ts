@@ -8,7 +8,6 @@ import {
   systemTenant,
   type TenantId,
   withHistory,
-  withMetrics,
 } from '../../common/protocol/member.ts';
 import {
   currentMembers,
@@ -43,18 +42,32 @@ export async function copiesAfterRecovery(
   if ((await readPage(context, deletedKey(id), '', 1)).revision < skippedRevisions) return null;
   const registry = newestOf(await groupStatus(env, systemTenant));
   if (registry && !registry.givenUp) return null;
-  const status = await groupStatus(env, id, { [withHistory]: '1', [withMetrics]: '1' });
-  const copies = currentMembers(status.members);
-  const silent = status.members.filter(
+  const copies = await copiesOf(context, id);
+  if (copies.silent > 0 && copies.silent >= currentMembers(copies.status.members).length)
+    throw tooFewMembers(id);
+  return copies;
+}
+
+/** Queries the group. `silent` is the number of slots that may have a copy but do not respond. */
+export async function copiesOf({ env }: ControlContext, id: TenantId) {
+  const status = await groupStatus(env, id, { [withHistory]: '1' });
+  const { length: silent } = status.members.filter(
     (slot) =>
       'error' in slot && !slot.damage && !slot.isLost && !isOnRemovedNode(env, id, slot.place),
   );
-  if (silent.length > 0 && silent.length >= copies.length)
-    throw new Unfinished(
-      `too few members of ${id} respond to check the recovered registry's record`,
-    );
-  const [newest] = copies.sort((a, b) => (b.settingsRevision ?? 0) - (a.settingsRevision ?? 0));
-  return { status, newest };
+  const [newest] = currentMembers(status.members).sort(
+    (a, b) => (b.settingsRevision ?? 0) - (a.settingsRevision ?? 0),
+  );
+  return { status, newest, silent };
+}
+
+export const tooFewMembers = (id: TenantId) =>
+  new Unfinished(`too few members of ${id} respond to check the recovered registry's record`);
+
+/** Whether the key was created before a recovery of the registry, which skips revisions. */
+export async function predatesRecovery(context: ControlContext, key: string): Promise<boolean> {
+  const { rows, revision } = await readPage(context, key, '', 1);
+  return rows.some(({ createRevision }) => revision - Number(createRevision) >= skippedRevisions);
 }
 
 /**
@@ -98,10 +111,8 @@ export async function requireRecentDeletion(
   context: ControlContext,
   tenant: Tenant,
 ): Promise<void> {
-  const { rows, revision } = await readPage(context, deletedKey(tenant.id), '', 1);
-  // Only a deletion creates this key, and a recovery skips revisions.
-  if (rows.some(({ createRevision }) => revision - Number(createRevision) >= skippedRevisions))
-    throw lostOpening(tenant);
+  // Only a deletion creates this key.
+  if (await predatesRecovery(context, deletedKey(tenant.id))) throw lostOpening(tenant);
 }
 
 const lostOpening = ({ name, id }: Tenant) =>

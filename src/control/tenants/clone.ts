@@ -14,6 +14,7 @@ import { checkNewName, insertRecord, tenantForFreeName } from './create.ts';
 import { currentRecord } from './current.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
 import { findOutage, namesOf } from './founders.ts';
+import { resumeCreation } from './missed.ts';
 import { concludeInOutage, prepareInOutage, withMissingMembers } from './outage.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
 import { closePredecessors } from './take-name.ts';
@@ -39,11 +40,11 @@ export async function cloneTenant(
   const { tenant: source, growsWithNodes } = original;
   if (source.state === 'creating') throw new TenantError('not-ready', `${name} is being created`);
   const revision = await revisionOf(source.id);
-  const { record, outage, isRetired } = await retryOnConflict(async () => {
+  const { record, outage, isRetired, existed } = await retryOnConflict(async () => {
     const existing = await readRecord(context, tenantKey(as));
     // An earlier attempt of this request has started the copy.
     if (existing?.copy?.from === source.id && existing.copy.revision === revision)
-      return { record: existing, outage: null, isRetired: true };
+      return { record: existing, outage: null, isRetired: true, existed: true };
     if (existing !== null)
       throw new TenantError(
         'exists',
@@ -81,7 +82,7 @@ export async function cloneTenant(
     );
     return { record, outage, isRetired };
   });
-  const progress = await tryStep(context, record, finishCreation);
+  const progress = await tryStep(context, record, existed ? resumeCreation : finishCreation);
   if (outage && progress.isFinished) {
     await concludeInOutage(context, progress.tenant, outage, isRetired);
     return { ...progress, tenant: await withMissingMembers(context, progress.tenant, outage) };

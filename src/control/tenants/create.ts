@@ -50,6 +50,7 @@ import { readTenantRestore } from '../rows/tenant-restore.ts';
 import { checkReadSettings, checkRestored, hasDataError, TenantError } from './errors.ts';
 import { findOutage, type Outage } from './founders.ts';
 import { historyOfGroup, historyOfNewTenant } from './history.ts';
+import { resumeCreation } from './missed.ts';
 import { firstIdOf, newIdIn } from './names.ts';
 import {
   checkNameInOutage,
@@ -76,9 +77,9 @@ export async function createTenant(
   name: string,
   spec: TenantSpec,
 ): Promise<OperationResult & { readonly isNew: boolean }> {
-  const { record, outage, isRetired } = await retryOnConflict(async () => {
+  const { record, outage, isRetired, existed } = await retryOnConflict(async () => {
     const checked = await checkCreation(context, name, spec);
-    if ('existing' in checked) return { record: checked.existing, isRetired: true };
+    if ('existing' in checked) return { record: checked.existing, isRetired: true, existed: true };
     const { tenant, retiredRevision, outage } = checked;
     const isRetired = retiredRevision > 0n;
     // The name's predecessors are closed first, because that may refuse the request, and choosing the founders
@@ -94,7 +95,7 @@ export async function createTenant(
     return { record, outage, isRetired };
   });
   if (record.tenant.state !== 'creating') return { ...progressOf(record), isNew: false };
-  const stepped = await tryStep(context, record, finishCreation);
+  const stepped = await tryStep(context, record, existed ? resumeCreation : finishCreation);
   let { tenant } = stepped;
   if (outage && stepped.isFinished) {
     await concludeInOutage(context, tenant, outage, isRetired);

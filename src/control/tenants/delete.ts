@@ -39,7 +39,7 @@ import {
   TenantError,
   unsupportedTenantReason,
 } from './errors.ts';
-import { checkStillUnfinished } from './missed.ts';
+import { asIfCreated, mayBeCreated } from './missed.ts';
 import { learnClosed } from './names.ts';
 import { checkReplaced } from './replace.ts';
 import { beginPurge, finishDeletion, finishPurge, type OperationResult, tryStep } from './steps.ts';
@@ -78,12 +78,9 @@ export async function deleteTenant(
       await dropRecord(context, record, { ...(await writesForDeletion(context, record)), audit });
       return { tenant: { ...record.tenant, state: 'purging' }, isFinished: true } as const;
     }
-    await checkStillUnfinished(context, record);
-    return releaseName(
-      context,
-      record,
-      purge || isPartial(record) ? 0 : configOf(context.env).keepDeletedDays,
-    );
+    const kept = (await mayBeCreated(context, record)) ? asIfCreated(record) : record;
+    const days = purge || isPartial(kept) ? 0 : configOf(context.env).keepDeletedDays;
+    return releaseName(context, kept, days);
   });
   if ('isFinished' in deleted) return deleted;
   return tryStep(

@@ -5,20 +5,23 @@
  */
 
 import { replacedBy } from '../../group/status.ts';
-import { Unfinished } from '../jobs/job.ts';
+import { withGroupSettings } from '../members/settings.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
-import { type Copies, compare, copiesAfterRecovery, lostChangeOf } from '../rows/outdated.ts';
 import {
-  deletedKey,
-  hasReadSettings,
-  isPartial,
-  type Tenant,
-  type TenantRecord,
-} from '../rows/record.ts';
+  type Copies,
+  compare,
+  copiesAfterRecovery,
+  copiesOf,
+  lostChangeOf,
+  predatesRecovery,
+  tooFewMembers,
+} from '../rows/outdated.ts';
+import { deletedKey, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
 import { TenantError } from './errors.ts';
 import { swap } from './replace.ts';
+import { finishCreation } from './steps.ts';
 import { reservedMs, reserveSuccessor, successorOf } from './successor.ts';
 
 /**
@@ -86,46 +89,44 @@ export function asIfCreated(record: TenantRecord): TenantRecord {
 }
 
 /**
- * Activates a `creating` record whose group shows that the creation was finished. A closure that the registry has lost
- * too is then handled like any other. Throws Conflict after doing so, and Unfinished if it cannot tell.
+ * Whether the record is `creating` and older than a recovery of the registry. Its creation may have been finished, so
+ * the tenant may have data and newer settings, and must not be discarded or overwritten.
+ */
+export async function mayBeCreated(context: ControlContext, record: TenantRecord) {
+  return asIfCreated(record) !== record && predatesRecovery(context, tenantKey(record.tenant.name));
+}
+
+/** Finishes a creation that another request has begun. Throws like `finishCreation` and `recordMissedCreation`. */
+export async function resumeCreation(
+  context: ControlContext,
+  record: TenantRecord,
+): Promise<Tenant> {
+  await recordMissedCreation(context, record);
+  return finishCreation(context, record);
+}
+
+/**
+ * Returns only if the creation is certainly unfinished. If it was finished, activates the record and throws Conflict.
+ * A closure that the registry has lost too is then handled like any other. Throws Unfinished if it cannot tell.
  */
 export async function recordMissedCreation(context: ControlContext, record: TenantRecord) {
+  if (!(await mayBeCreated(context, record))) return;
+  const { id } = record.tenant;
+  const copies = await copiesOf(context, id);
   const created = asIfCreated(record);
-  if (created === record) return;
-  const copies = await copiesAfterRecovery(context, record.tenant.id);
-  if (copies === null) return;
-  const isClosed = compare(created, copies) === 'closure';
+  if (compare(created, copies) === 'closure') await writeRecord(context, record, created);
   // A group gets its settings only once it has its data.
-  if (!isClosed && !(isPartial(record) && compare(record, copies) === 'opening')) return;
-  await writeRecord(context, record, isClosed ? created : asIfServing(record, copies));
+  else if (copies.newest?.settingsRevision) await recordServing(context, record);
+  else if (copies.silent > 0) throw tooFewMembers(id);
+  else return;
   throw new RegistryConflict();
 }
 
-/**
- * The record of a finished creation whose group is open or suspended. It keeps its job only if work may be left,
- * because the job would overwrite other settings that the registry has lost too.
- */
-function asIfServing(record: TenantRecord, { newest }: Copies): TenantRecord {
+/** Takes over the group's settings, which the job would otherwise overwrite with those of the creation. */
+async function recordServing(context: ControlContext, record: TenantRecord): Promise<void> {
   const created = asIfCreated(record);
-  const tenant: Tenant = {
-    ...created.tenant,
-    state: newest?.metrics?.isSuspended ? 'suspended' : 'active',
-    revision: newest?.settingsRevision ?? record.tenant.revision,
-  };
+  const tenant = await withGroupSettings(context, created.tenant);
   // A clone begins with one member.
   const isResizing = record.copy ? tenant.size > 1 : record.isResizing;
-  if (isResizing || hasReadSettings(tenant)) return { ...created, tenant, isResizing };
-  return { ...created, tenant, due: null, founders: undefined };
-}
-
-/**
- * Call this before a step that may discard an unfinished tenant. Members that do not respond are no obstacle, because
- * they are often the reason for that step. Throws Conflict if the tenant turns out to have been finished.
- *
- * Do not add a time limit: a status query waits 2 seconds for a hanging member, even if a majority has responded.
- */
-export async function checkStillUnfinished(context: ControlContext, record: TenantRecord) {
-  await recordMissedCreation(context, record).catch((error) => {
-    if (!(error instanceof Unfinished)) throw error;
-  });
+  await writeRecord(context, record, { ...created, tenant, isResizing });
 }

@@ -7,12 +7,12 @@ import { Paused, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { nextPollMs } from '../members/loop.ts';
 import { type ControlContext, RegistryConflict, tenantKey } from '../registry.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
-import { deletedKey, isPartial, parseRecord, type TenantRecord } from '../rows/record.ts';
+import { deletedKey, parseRecord, type TenantRecord } from '../rows/record.ts';
 import { isClosed } from '../rows/records.ts';
 import { TenantError } from './errors.ts';
-import { checkStillUnfinished, hasLostDeletion } from './missed.ts';
+import { hasLostDeletion, resumeCreation } from './missed.ts';
 import { finishReplacement } from './replace.ts';
-import { finishChange, finishCreation, finishPurge, maintainDeleted } from './steps.ts';
+import { finishChange, finishPurge, maintainDeleted } from './steps.ts';
 
 /** The longest that a purge waits for the final backup, so that the destination cannot prevent an erasure. */
 export const finalBackupWaitMs = 6 * 3_600_000;
@@ -79,8 +79,7 @@ async function runStep(context: ControlContext, record: TenantRecord): Promise<u
     case 'deleted':
       return maintainDeleted(context, record);
     case 'creating':
-      if (isPartial(record)) await checkStillUnfinished(context, record);
-      return finishCreation(context, record);
+      return resumeCreation(context, record);
     default:
       return finishChange(context, record);
   }
