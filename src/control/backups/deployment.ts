@@ -164,6 +164,13 @@ export function logLostData({ foundMs }: Deployment): void {
   );
 }
 
+/** The tenants' backups among the destination's first files, newest first. Throws StorageError. */
+export async function sampleOfTenantBackups(files: Files): Promise<Backup[]> {
+  const page = { after: '', isEnough: ({ length }: readonly unknown[]) => length >= 1_000 };
+  const listing = await listWithin(listMs, () => files.list('', '', page));
+  return backupsIn(listing).filter(({ name }) => ownerOf(name));
+}
+
 async function newestForeignBackup(
   context: ControlContext,
   files: Files,
@@ -173,9 +180,8 @@ async function newestForeignBackup(
   const newest = (await deploymentsIn(files, all)).find((other) => !wasEmpty(other));
   if (newest) return newest.backups[0].atMs;
   // Older versions and the CLI save no registry. A sample of their backups is enough.
-  const page = { after: '', isEnough: ({ length }: readonly unknown[]) => length >= 1_000 };
-  const backup = backupsIn(await listWithin(listMs, () => files.list('', '', page))).find(
-    ({ name, atMs, revision }) => ownerOf(name) && revision > 1 && atMs < startOf(ownId),
+  const backup = (await sampleOfTenantBackups(files)).find(
+    ({ atMs, revision }) => revision > 1 && atMs < startOf(ownId),
   );
   if (backup === undefined) return null;
   const rows = await readRows(context, tenantKey(''), prefixEnd(tenantKey('')), 1_000);
