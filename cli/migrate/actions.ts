@@ -17,7 +17,7 @@ import { conflict, hasCode, refusal, sourceIsQuorate, sourceUnavailable } from '
 import type { EtcdSource } from './etcd-source.ts';
 import { type Finished, lostSourceAdvice, Migration, type Options } from './migration.ts';
 import type { Report } from './report.ts';
-import type { Tenant } from './target.ts';
+import type { Replaced, Tenant } from './target.ts';
 import { lockedOut } from './warnings.ts';
 
 interface Run {
@@ -49,8 +49,11 @@ async function start(run: Run, isMissing: boolean, mayReplace: boolean): Promise
   await warnOfV2Keys(run);
   if (isMissing) await tenant.create();
   const migration = await Migration.open(source, tenant, options).catch(async (error) => {
-    if (!mayReplace || !hasCode(error, 'tenant-in-use')) throw error;
-    await replace(run);
+    if (!hasCode(error, 'tenant-in-use')) throw error;
+    if (!(await replaceIfEmptied(run))) {
+      if (!mayReplace) throw error;
+      await replace(run);
+    }
     return Migration.open(source, tenant, options);
   });
   return migration.follow();
@@ -83,16 +86,37 @@ async function resume(run: Run): Promise<Ending> {
   return migration.follow();
 }
 
-async function replace({ source, tenant, report }: Run): Promise<void> {
+/** An emptied tenant continues its former revisions, but a migration needs etcd's. Returns whether it was replaced. */
+async function replaceIfEmptied(run: Run): Promise<boolean> {
+  const { source, tenant } = run;
+  if (!(await tenant.wasEmptied())) return false;
+  const head = await source.head();
+  const old = await tenant.replace(head.clusterId, source.name, true).catch((error) => {
+    if (!hasCode(error, 'tenant-exists')) throw error;
+  });
+  if (old) warnOfLowerRevision(run, old, head.revision);
+  return old !== undefined;
+}
+
+async function replace(run: Run): Promise<void> {
+  const { source, tenant, report } = run;
   const { name } = tenant;
   const head = await source.head();
   const old = await tenant.replace(head.clusterId, source.name);
   report.note(
     `replaced ${name}, whose API tokens no longer work. Its data is kept as a deleted tenant; to bring it back, run \`quorate tenants undelete ${name} ${old.id} --replace\``,
   );
-  if (old.revision > head.revision)
+  warnOfLowerRevision(run, old, head.revision);
+}
+
+function warnOfLowerRevision(
+  { tenant: { name }, report }: Run,
+  old: Replaced,
+  revision: bigint,
+): void {
+  if (old.revision > revision)
     report.note(
-      `warning: this lowers the revision of ${name} from ${old.revision} to etcd's ${head.revision}, so revisions and fencing tokens will be issued again. Restart the clients that used ${name}, and reset any fencing tokens that they have stored`,
+      `warning: this lowers the revision of ${name} from ${old.revision} to etcd's ${revision}, so revisions and fencing tokens will be issued again. Restart the clients that used ${name}, and reset any fencing tokens that they have stored`,
     );
 }
 

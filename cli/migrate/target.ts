@@ -126,11 +126,19 @@ export class Tenant implements Target {
       await sleep(retryPauseMs);
   }
 
+  /** Whether the tenant began above revision 1 because it was emptied. False without access to /admin. */
+  async wasEmptied(): Promise<boolean> {
+    const tenant = await this.admin<{ replaced?: Replaced }>('GET', '').catch((error) => {
+      if (!(error instanceof QuorateError && [401, 403, 404].includes(error.status))) throw error;
+    });
+    return tenant?.replaced?.floor !== undefined;
+  }
+
   /**
    * Replaces the tenant with an empty one that accepts no writes but this migration's. Returns the old one,
    * which is kept as a deleted tenant.
    */
-  async replace(clusterId: bigint, source: string): Promise<Replaced> {
+  async replace(clusterId: bigint, source: string, ifEmpty = false): Promise<Replaced> {
     const id = await this.admin<{ id: string }>('GET', '').then(
       (tenant) => tenant.id,
       (error) => {
@@ -139,7 +147,7 @@ export class Tenant implements Target {
         throw error;
       },
     );
-    const body = { id, migration: { cluster_id: String(clusterId), source } };
+    const body = { id, if_empty: ifEmpty, migration: { cluster_id: String(clusterId), source } };
     const { replaced } = await this.admin<{ replaced: Replaced }>('POST', '/replace', body);
     return replaced;
   }

@@ -144,9 +144,9 @@ test.for(['replaced', 'created again'])(
     expect(items.map((item) => item?.text())).toEqual(['mine', 'mine']);
     expect(reader.session).toBe(writer.session);
 
-    await expect(world.settle(former.get('key'))).rejects.toMatchObject({
-      code: 'history-replaced',
-    });
+    // An emptied tenant continues its revisions, so the former session can continue too.
+    const next = await text(former.get('key')).catch((error) => error.code);
+    expect(next).toBe(how === 'replaced' ? 'mine' : 'history-replaced');
     expect(former.session).toBe(writer.session);
   },
 );

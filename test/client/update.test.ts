@@ -53,7 +53,7 @@ test.each([
 
 /** The next tenant has a generated ID, and the same revisions. */
 async function replace({ api, direct }: Simulated, n: number): Promise<void> {
-  await api('POST', '/admin/tenants/default/replace', {});
+  await api('DELETE', '/admin/tenants/default');
   await direct.put('n', n);
 }
 

@@ -53,6 +53,14 @@ export const originEntries = {
   may_be_copy: v.optional(v.literal(true)),
 };
 
+export const replacedEntries = {
+  id: tenantId,
+  revision: wholeNumber,
+  was_empty: v.boolean(),
+  /** The first revision of the successor, if that is an emptied tenant (control/tenants/floor.ts). */
+  floor: v.optional(wholeNumber),
+};
+
 export const tenantSchema = v.strictObject({
   name: v.string(),
   /** Part of the names of the tenant's objects. It is never reused. */
@@ -101,9 +109,7 @@ export const tenantSchema = v.strictObject({
   /** The tenant can be undeleted until then. */
   purge_at: v.optional(v.string()),
   /** The tenant that this one has replaced, with its last revision. */
-  replaced: v.optional(
-    v.strictObject({ id: tenantId, revision: wholeNumber, was_empty: v.boolean() }),
-  ),
+  replaced: v.optional(v.strictObject(replacedEntries)),
   /** The ID of the tenant that has replaced this deleted one. */
   replaced_by: v.optional(tenantId),
   /** Read it with `originOf`. */

@@ -26,6 +26,7 @@ import {
 } from '../rows/tenant-restore.ts';
 import { votersIn } from '../tenants/create.ts';
 import { unsupportedTenantReason } from '../tenants/errors.ts';
+import { isAtFloor } from '../tenants/floor.ts';
 import { firstIdOf } from '../tenants/names.ts';
 import type { TenantBackups } from './choice.ts';
 import type { WasPurged } from './purges.ts';
@@ -162,7 +163,7 @@ async function isEmptied(context: ControlContext, entry: BackupEntry): Promise<b
   if (isDeletedEntry(entry)) return false;
   const holder = (await readRecord(context, tenantKey(entry.name)))?.tenant;
   if (holder?.replaced === undefined || holder.state === 'creating') return false;
-  return !(await hasData(context, holder.id));
+  return !(await hasData(context, holder.id)) || isAtFloor(context, holder);
 }
 
 /**

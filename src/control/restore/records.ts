@@ -26,6 +26,8 @@ export const isExpired = ({ record }: BackupEntry) =>
  */
 export function restoredTenant(env: ControlEnv, { tenant, growsWithNodes }: SavedRecord): Tenant {
   const { move: _, replicas, local_reads, ...settings } = tenant;
+  // The floor belongs to the lost group's revisions.
+  if (tenant.replaced?.floor) settings.replaced = { ...tenant.replaced, floor: undefined };
   // A cluster of nodes has no regions for replicas.
   const reads = { replicas: nodeList(env) ? [] : replicas, local_reads };
   const rest = { ...settings, ...settingsFrom({ ...settings, ...reads }) };

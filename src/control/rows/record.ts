@@ -15,6 +15,7 @@ import {
   type Move,
   moveSchema,
   originEntries,
+  replacedEntries,
   type Tenant,
   tenantId,
   tenantSchema,
@@ -96,6 +97,8 @@ export interface Replacement {
   /** The replacement is canceled if the tenant has data. */
   readonly ifEmpty: boolean;
   readonly reason: 'restore' | 'replace' | 'delete' | 'purge' | 'undelete';
+  /** The successor is empty, and continues above the tenant's revisions (tenants/floor.ts). */
+  readonly setsFloor?: boolean | undefined;
   /** If a step fails after this time, the replacement is canceled. */
   readonly untilMs: number;
 }
@@ -283,13 +286,14 @@ const storedSchema: v.GenericSchema<StoredRecord> = v.object({
   copy: v.optional(copySchema),
   founders: v.optional(foundersSchema),
   placement: v.optional(placementSchema),
-  replaced: v.optional(v.object({ id: tenantId, revision: wholeNumber, was_empty: v.boolean() })),
+  replaced: v.optional(v.object(replacedEntries)),
   replaced_by: v.optional(tenantId),
   origin: v.optional(v.object(originEntries)),
   replacement: v.optional(
     v.object({
       successor: tenantId,
       ifEmpty: v.boolean(),
+      setsFloor: v.optional(v.boolean()),
       untilMs: v.number(),
       reason: openEnum<Replacement['reason']>(),
     }),

@@ -39,8 +39,10 @@ export async function emptyTenant(
   const holder = await replaceableRecord(context, name);
   if (holder === null) throw noSuchTenant(context.env, name);
   const { tenant, replacement } = holder;
+  // A deleted tenant's successor is a new tenant, and a migration needs etcd's revisions.
+  const staysSame = reason === 'replace' && !spec.migration;
   const replace = async (replaces: TenantId, successor: TenantId) => {
-    const replacementSpec = { replaces, successor, ifEmpty, reason };
+    const replacementSpec = { replaces, successor, ifEmpty, reason, setsFloor: staysSame };
     return { ...(await replaceTenant(context, name, replacementSpec)), replaces };
   };
   // An earlier attempt of this request has already swapped the records.
@@ -56,8 +58,7 @@ export async function emptyTenant(
   const same = { ...successorOf(tenant), default_history };
   const { origin: _, ...unrelated } = same;
   const successor: Tenant = reason === 'replace' ? same : { ...unrelated, state: 'active' };
-  const staysHome = reason === 'replace' && !spec.migration;
-  const env = staysHome ? await envAtHome(context, holder) : context.env;
+  const env = staysSame ? await envAtHome(context, holder) : context.env;
   try {
     await createSuccessorGroup({ ...context, env }, successor, spec);
     return await replace(tenant.id, successor.id);

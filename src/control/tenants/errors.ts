@@ -25,6 +25,11 @@ export function hasDataError(name: string): TenantError {
   return new TenantError('exists', `${name} already has data; to keep it, send "adopt": true`);
 }
 
+export function notEmptyError(tenant: Tenant): TenantError {
+  const reason = 'it has leases, users or API tokens, or keys were written to it';
+  return new TenantError('exists', `${tenant.name} is not empty: ${reason}`, tenant);
+}
+
 /**
  * Throws TenantError if the tenant waits for a restore or is being replaced, because only that operation may
  * change it.

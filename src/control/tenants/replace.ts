@@ -3,7 +3,7 @@
  *
  * 1. The tenant's record gets a `replacement` and a job, which repeats the other steps after a crash.
  * 2. The successor is closed, and the old group commits a fence.
- * 3. After a restore, the successor's revision is raised above the old group's.
+ * 3. After a restore or an emptying, the successor's revision is raised above the old group's.
  * 4. One registry transaction swaps the two records. Until then the replacement can be canceled.
  * 5. The successor is opened, and the old group is sent its ID.
  *
@@ -49,7 +49,8 @@ import { countVoters } from './create.ts';
 import { replaceableRecord } from './current.ts';
 import { asDeleted, asUndeleted } from './deleted.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
-import { fence, type Replaced, raiseRevision, revisionAbove } from './fence.ts';
+import { type Replaced, raiseRevision, revisionAbove } from './fence.ts';
+import { fenceAtFloor } from './floor.ts';
 import { learnClosed, rememberId } from './names.ts';
 import {
   finishChange,
@@ -173,16 +174,16 @@ async function prepare(
   context: ControlContext,
   record: TenantRecord,
   successor: TenantRecord,
-  { ifEmpty, reason }: Replacement,
+  { ifEmpty, reason, setsFloor }: Replacement,
 ): Promise<Replaced> {
-  const keepsOrder = reason === 'restore' || reason === 'undelete';
+  const keepsOrder = setsFloor || reason === 'restore' || reason === 'undelete';
   // The successor is contacted before the fence, so the old group stays open if the successor does not respond.
   await applySettings(context, successor.tenant, successor.placement);
   if (keepsOrder && !ifEmpty) await raiseRevision(context, successor.tenant, 0);
-  const replaced = await fence(context, record, ifEmpty);
+  const replaced = await fenceAtFloor(context, record, ifEmpty);
   const floor = keepsOrder ? revisionAbove(replaced) : 0;
   if (floor > 0) await raiseRevision(context, successor.tenant, floor);
-  return replaced;
+  return setsFloor && floor > 0 ? { ...replaced, floor } : replaced;
 }
 
 /**

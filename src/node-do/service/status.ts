@@ -240,6 +240,7 @@ export function memberMetrics(platform: Platform, member: ObservedMember): Membe
     })),
     name: machine.settings.current?.name ?? '',
     isSuspended: machine.settings.refusal === 'TenantSuspended',
+    hasOtherData: machine.hasOtherData,
     alarms: machine.alarms.raised.map(({ alarm }) => AlarmType[alarm]),
   };
 }

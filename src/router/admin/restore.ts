@@ -36,6 +36,7 @@ import { readRecord } from '../../control/rows/records.ts';
 import { countVoters, tenantForFreeName, UnreachableSlots } from '../../control/tenants/create.ts';
 import { replaceableRecord } from '../../control/tenants/current.ts';
 import { TenantError } from '../../control/tenants/errors.ts';
+import { isAtFloor } from '../../control/tenants/floor.ts';
 import { findOutage, type Outage } from '../../control/tenants/founders.ts';
 import { envAtHome } from '../../control/tenants/home.ts';
 import { firstIdOf } from '../../control/tenants/names.ts';
@@ -327,11 +328,8 @@ async function tenantToCreate(
 }
 
 /** Fails early to avoid a useless upload. The fence makes the final decision. Throws Refusal. */
-async function checkEmpty(
-  call: Call,
-  { name, id, state }: Tenant,
-  outage: Outage | null,
-): Promise<void> {
+async function checkEmpty(call: Call, tenant: Tenant, outage: Outage | null): Promise<void> {
+  const { name, id, state } = tenant;
   const needs = configOf(call.env).apiToken ? '' : `, which requires ${spelled('API_TOKEN')}`;
   const refuse = (reason: string) =>
     new Refusal(
@@ -344,6 +342,6 @@ async function checkEmpty(
   const isUsed = await hasData(call, id).catch((error) => {
     throw new Refusal('not-ready', `cannot check whether ${name} is empty: ${error.message}`);
   });
-  if (isUsed)
+  if (isUsed && !(await isAtFloor(call, tenant)))
     throw refuse('is not empty: it has leases, users or API tokens, or keys were written to it');
 }

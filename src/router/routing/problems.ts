@@ -62,6 +62,7 @@ export const problems = {
   'counter-overflow': { status: 409, title: 'The counter would overflow', retryable: false },
   'too-many-tokens': { status: 409, title: 'The tenant has too many tokens', retryable: false },
   compacted: { status: 410, title: 'The revision has been compacted', retryable: false },
+  'history-replaced': { status: 410, title: 'The tenant has been emptied', retryable: false },
   'time-unknown': { status: 410, title: 'No revision is recorded for that time', retryable: false },
   'precondition-failed': { status: 412, title: 'Precondition failed', retryable: false },
   'fenced-out': { status: 412, title: 'The fencing token is no longer valid', retryable: false },

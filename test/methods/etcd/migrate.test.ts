@@ -173,6 +173,22 @@ describe.skipIf(etcdVersion() === null)('quorate migrate', () => {
       },
     ));
 
+  it('takes an emptied tenant for empty', () =>
+    withServer(
+      { members: 1, env: { API_TOKEN: 'operator-secret-of-this-test' } },
+      async (server) => {
+        const target = ['--server', server.url, '--token', 'operator-secret-of-this-test'];
+        await quorate('put', 'early', '1', ...target);
+        expect((await quorate('tenants', 'empty', 'default', ...target)).code).toBe(0);
+        await withEtcd(async (url) => {
+          await etcdctl(url, 'put', 'a', 'from etcd');
+          await whileMigrating([...target, '--from', url], async () => {
+            expect((await quorate('get', 'a', ...target)).output).toContain('from etcd');
+          });
+        });
+      },
+    ));
+
   it('replaces default, migrates again after an abort, and opens the copy once etcd is lost', () =>
     withServer(
       { members: 1, env: { API_TOKEN: 'operator-secret-of-this-test' } },

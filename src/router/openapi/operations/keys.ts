@@ -62,7 +62,7 @@ for (const { key, revision } of items) console.log(key, revision);`,
   'GET /v1/watch': {
     text: 'Watch keys. Streams each change exactly once and in order, as JSON lines by default, as server-sent events with `Accept: text/event-stream`, or over a WebSocket. A generated client has to pass that header.',
     formatChoice: 'accept',
-    problems: ['range-required', 'compacted'],
+    problems: ['range-required', 'compacted', 'history-replaced'],
     client: `for await (const change of db.watch({ prefix: 'greet', from: 2 }))
   console.log(change.revision, change.events);`,
     path: '/v1/watch?prefix=greet&from=2',
