@@ -470,6 +470,11 @@ describe('operators', () => {
     expect((await run(['put', 'a', 'x'], '', asToken)).code).toBe(3);
     expect((await run(['tokens'])).out).toContain('ci');
     expect((await run(['tenants', 'create', 'acme', '--size', '1'])).code).toBe(0);
+    expect(await run(['tenants', 'create', 'acme'])).toMatchObject({
+      code: 3,
+      errors: expect.stringContaining('--if-not-exists'),
+    });
+    expect((await run(['tenants', 'create', 'acme', '--if-not-exists'])).code).toBe(0);
     expect((await run(['tenants'])).out).toContain('acme');
     expect((await run(['tenants', '--attention'])).out).not.toContain('acme');
     const then = (await run(['put', 'plan', 'pro', '--tenant', 'acme'])).out.trim();

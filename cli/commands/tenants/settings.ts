@@ -1,12 +1,13 @@
 /** The commands of `quorate tenants` that create a tenant or change its settings. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { QuorateError } from '../../../client/index.ts';
 import { mapSettings, settingList } from '../../../src/common/settings/tenant-settings.ts';
 import { finishedClone } from '../clone.ts';
 import type { Connection } from '../connection.ts';
 import { integer, regionList, repeated, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
 import { print, table } from '../output.ts';
-import { adminEndpoint, type Json, requestJson, tenantPath } from '../requests.ts';
+import { adminEndpoint, adminTimeoutMs, type Json, requestJson, tenantPath } from '../requests.ts';
 import { defineAction } from '../run.ts';
 
 import { printSettled, tenantFields } from './print.ts';
@@ -59,6 +60,7 @@ function bodyOf(settings: Settings, labels: readonly string[]) {
 interface CreateFlags extends Settings {
   readonly regions?: readonly string[];
   readonly adopt?: true;
+  readonly ifNotExists?: true;
 }
 
 interface UpdateFlags extends Settings {
@@ -86,10 +88,24 @@ async function change(connection: Connection, name: string, patch: object) {
     console.error(`to follow the move, run: quorate tenants get ${name}`);
 }
 
+async function createNew(connection: Connection, name: string, body: object): Promise<Json> {
+  const { calls, timeoutMs = adminTimeoutMs } = adminEndpoint(connection);
+  const headers = { 'kv-creation-key': crypto.randomUUID() };
+  const response = await calls.open(
+    { method: 'PUT', path: tenantPath(name), kind: 'write', headers, body: JSON.stringify(body) },
+    AbortSignal.timeout(timeoutMs),
+  );
+  const tenant = (await response.json()) as Json;
+  if (response.status !== 200) return tenant;
+  // A server of 0.12.0 ignores the key, and returns 200 for an existing tenant.
+  const message = `${name} already exists; choose another name, or to accept an existing tenant, pass --if-not-exists`;
+  throw new QuorateError({ code: 'tenant-exists', status: 409, message });
+}
+
 export function defineCreate(tenants: Command): void {
   defineAction(
     withSettings(tenants.command('create <name>'))
-      .description('create a tenant (safe to repeat with the same options)')
+      .description('create a tenant; fails if it exists')
       .option(
         '--region, --regions <list>',
         'a region for each member, like weur,eeur,enam; the leader runs in the first one',
@@ -103,6 +119,7 @@ export function defineCreate(tenants: Command): void {
         ]),
       )
       .option('--adopt', 'register a tenant that was created implicitly, keeping its data')
+      .option('--if-not-exists', 'also succeed if the tenant exists with the same settings')
       // `--label a=1 b=2` means two labels, because no tenant can be named b=2.
       .allowExcessArguments(),
     'quorate tenants create acme --size 3 --label plan=gold',
@@ -110,7 +127,9 @@ export function defineCreate(tenants: Command): void {
       const regions = flags.regions?.length ? flags.regions : undefined;
       const labels = [...(flags.label ?? []), ...args.slice(1)];
       const body = { labels: {}, ...bodyOf(flags, labels), regions, adopt: flags.adopt };
-      const tenant = await requestJson(adminEndpoint(connection), 'PUT', tenantPath(name), body);
+      const tenant = flags.ifNotExists
+        ? await requestJson(adminEndpoint(connection), 'PUT', tenantPath(name), body)
+        : await createNew(connection, name, body);
       if (setsReads(flags)) return printWithReads(connection, tenant);
       if (typeof tenant.warning === 'string') warn(tenant.warning);
       print(connection.isJson, tenant, table([tenant], tenantFields));

@@ -40,6 +40,10 @@ export function NameField({ value = '' }: { readonly value?: string }): JSX.Elem
 
 export function NewTenant({ hasRegions, onChanged, onClose }: NewTenantProps): JSX.Element {
   const [members, setMembers] = useState(defaultSize);
+  // The key stays the same if the form is submitted again after a failure.
+  const [creationKey] = useState(() =>
+    crypto.getRandomValues(new Uint32Array(8)).join('').slice(0, 64),
+  );
   const create: Submit = async (fields, closed) => {
     const { name = '', size, labels = '', adopt } = fields;
     const regions = regionsIn(fields);
@@ -52,6 +56,7 @@ export function NewTenant({ hasRegions, onChanged, onClose }: NewTenantProps): J
     const body = { ...settings, labels: labelsIn(labels) };
     const { warning = '' } = await call<Placement>(`${adminBase}/tenants/${name}`, {
       method: 'PUT',
+      headers: { 'kv-creation-key': creationKey },
       body,
     });
     notify({ text: `${name} is ready. ${warning}` });

@@ -203,6 +203,8 @@ export interface TenantRecord {
   readonly closedRevision?: number | undefined;
   /** An implicit tenant has this until its adoption is finished. Read it with `servingState`. */
   readonly isBeingAdopted?: true | undefined;
+  /** Identifies the call that has created the tenant, so that its retries succeed and other calls fail. */
+  readonly creationKey?: string | undefined;
   /** A clone has this until it serves requests. */
   readonly copy?: Copy | undefined;
   /**
@@ -283,6 +285,7 @@ const storedSchema: v.GenericSchema<StoredRecord> = v.object({
   usage: v.optional(usageSchema),
   closedRevision: v.optional(wholeNumber),
   isBeingAdopted: v.optional(v.literal(true)),
+  creationKey: v.optional(v.string()),
   copy: v.optional(copySchema),
   founders: v.optional(foundersSchema),
   placement: v.optional(placementSchema),
@@ -310,6 +313,7 @@ export function parseRecord(row: Row): TenantRecord {
     usage,
     closedRevision,
     isBeingAdopted,
+    creationKey,
     copy,
     founders,
     placement,
@@ -325,6 +329,7 @@ export function parseRecord(row: Row): TenantRecord {
     usage,
     closedRevision,
     isBeingAdopted,
+    creationKey,
     copy,
     founders,
     placement,
@@ -346,6 +351,7 @@ export function serializeRecord({
   usage,
   closedRevision,
   isBeingAdopted,
+  creationKey,
   copy,
   founders,
   placement,
@@ -358,6 +364,7 @@ export function serializeRecord({
     usage,
     closedRevision,
     isBeingAdopted,
+    creationKey,
     copy,
     founders,
     placement,

@@ -70,15 +70,17 @@ export interface TenantSpec extends SomeSettings {
 
 /**
  * Creates the tenant. Repeating the call finishes a creation that was interrupted. An active tenant is unfinished
- * while it lacks its replicas or local reads. Throws TenantError.
+ * while it lacks its replicas or local reads. With `creationKey`, the call fails if another one has created the tenant.
+ * Throws TenantError.
  */
 export async function createTenant(
   context: ControlContext,
   name: string,
   spec: TenantSpec,
+  creationKey?: string,
 ): Promise<OperationResult & { readonly isNew: boolean }> {
   const { record, outage, isRetired, existed } = await retryOnConflict(async () => {
-    const checked = await checkCreation(context, name, spec);
+    const checked = await checkCreation(context, name, spec, true, creationKey);
     if ('existing' in checked) return { record: checked.existing, isRetired: true, existed: true };
     const { tenant, retiredRevision, outage } = checked;
     const isRetired = retiredRevision > 0n;
@@ -91,10 +93,13 @@ export async function createTenant(
     const record = await insertRecord(context, tenant, retiredRevision, audit, hasDefaultSize, {
       ...start,
       ...(spec.adopt && { isBeingAdopted: true }),
+      creationKey,
     });
     return { record, outage, isRetired };
   });
-  if (record.tenant.state !== 'creating') return { ...progressOf(record), isNew: false };
+  if (isOtherCall(record, creationKey)) return refuseExisting(context, record);
+  if (record.tenant.state !== 'creating')
+    return { ...progressOf(record), isNew: creationKey !== undefined };
   const stepped = await tryStep(context, record, existed ? resumeCreation : finishCreation);
   let { tenant } = stepped;
   if (outage && stepped.isFinished) {
@@ -110,6 +115,19 @@ export async function createTenant(
   return { ...(isSame ? progressOf(stored) : { ...created, isFinished: false }), isNew: true };
 }
 
+const isOtherCall = (record: TenantRecord, creationKey: string | undefined) =>
+  creationKey !== undefined && creationKey !== record.creationKey;
+
+/** Finishes the other call's creation first, because the caller may go on to use the tenant in the error. */
+async function refuseExisting(context: ControlContext, record: TenantRecord): Promise<never> {
+  const { name, state } = record.tenant;
+  const { tenant } = state === 'creating' ? await tryStep(context, record, resumeCreation) : record;
+  if (tenant.state === 'creating')
+    throw new TenantError('not-ready', `another request is still creating ${name}; retry later`);
+  const message = `${name} already exists; choose another name, or to accept an existing tenant, pass ifNotExists: true (--if-not-exists)`;
+  throw new TenantError('exists', message, tenant);
+}
+
 function progressOf({ tenant, due }: TenantRecord): OperationResult {
   return { tenant, isFinished: due === null || !hasReadSettings(tenant) };
 }
@@ -123,6 +141,7 @@ export async function checkCreation(
   name: string,
   spec: TenantSpec,
   checksForData = true,
+  creationKey?: string,
 ): Promise<
   { existing: TenantRecord } | { tenant: Tenant; retiredRevision: bigint; outage: Outage | null }
 > {
@@ -130,7 +149,8 @@ export async function checkCreation(
   const existing = await readRecord(context, tenantKey(name));
   if (existing !== null) {
     await checkRestored(context, existing);
-    return { existing: checkSameSettings(existing, spec) };
+    if (!isOtherCall(existing, creationKey)) checkSameSettings(existing, spec);
+    return { existing };
   }
   // An adoption skips the rules for new names, because its tenant already has data under the name.
   if (spec.adopt) await checkNotRetiring(context, name);
@@ -176,7 +196,10 @@ export async function insertRecord(
   audit: AuditEvent,
   hasDefaultSize: boolean,
   start: Partial<
-    Pick<TenantRecord, 'copy' | 'founders' | 'placement' | 'isResizing' | 'isBeingAdopted'>
+    Pick<
+      TenantRecord,
+      'copy' | 'founders' | 'placement' | 'isResizing' | 'isBeingAdopted' | 'creationKey'
+    >
   > = {},
 ): Promise<TenantRecord> {
   const growsWithNodes = hasDefaultSize && tenant.size === 1;
@@ -194,10 +217,9 @@ export async function insertRecord(
 }
 
 /** Throws TenantError if the existing tenant has other settings. A setting that is left out matches any value. */
-function checkSameSettings(record: TenantRecord, spec: TenantSpec): TenantRecord {
-  const { tenant } = record;
+function checkSameSettings({ tenant }: TenantRecord, spec: TenantSpec): void {
   const other = Object.keys(changedSettings(tenant, spec));
-  if (other.length === 0) return record;
+  if (other.length === 0) return;
   const message = `${tenant.name} already exists with different settings: ${other.join(' and ')}`;
   throw new TenantError('exists', message, tenant);
 }

@@ -137,9 +137,9 @@ async function settle(
   record: TenantRecord,
   tenant: Tenant,
 ): Promise<Tenant> {
-  const { growsWithNodes, placement } = record;
+  const { growsWithNodes, placement, creationKey } = record;
   const settled = { tenant, due: null, isResizing: false, growsWithNodes, stateBefore: null };
-  await writeRecord(context, record, { ...settled, placement });
+  await writeRecord(context, record, { ...settled, placement, creationKey });
   return tenant;
 }
 

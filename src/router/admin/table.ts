@@ -94,6 +94,7 @@ export const adminRoutes: readonly Route[] = [
   }),
   route('PUT', '/admin/tenants/{name}', 'tenants:write', {
     timeoutMs: creationMs,
+    headers: ['kv-creation-key'],
     body: tenantBody,
     responses: { 200: tenant, 201: tenant, 202: tenant },
     finishes: true,

@@ -38,7 +38,13 @@ const copiesMax = 50;
 export const deleteQuery = { purge: flag, id: text, timeout };
 
 export async function serveCreate(call: Call, name: string, spec: TenantSpec): Promise<Response> {
-  const { tenant, isFinished, isNew } = await createTenant(call, name, spec);
+  const key = call.request.headers.get('kv-creation-key') ?? undefined;
+  if (key !== undefined && !/^[\w-]{16,64}$/.test(key))
+    throw new Refusal(
+      'bad-request',
+      'kv-creation-key must have 16 to 64 letters, digits, hyphens or underscores; use a random UUID',
+    );
+  const { tenant, isFinished, isNew } = await createTenant(call, name, spec, key);
   if (isFinished) return tenantResponse(tenant, isNew ? 201 : 200);
   if (tenant.state !== 'creating') return tenantResponse(tenant, 202);
   const detail = `${name} is still being created and cannot serve requests yet; retry this request`;

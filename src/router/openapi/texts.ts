@@ -79,6 +79,8 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   'if-none-match':
     'Proceed only if the key does not have this revision, in quotes, or with `*` if it does not exist',
   'kv-consistency': 'Same as the `consistency` parameter',
+  'kv-creation-key':
+    'A random UUID. The request fails with `tenant-exists` if the tenant was created without this key, and returns 201 if it is repeated',
   'kv-fence': '`{lock}={token}`: reject the write unless this token still holds the lock',
   'kv-min-revision': 'Same as the `min_revision` parameter',
   'last-event-id': 'Resume after this revision',

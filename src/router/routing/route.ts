@@ -40,6 +40,7 @@ type RequestHeader =
   | 'if-match'
   | 'if-none-match'
   | 'kv-consistency'
+  | 'kv-creation-key'
   | 'last-event-id'
   | 'prefer';
 
