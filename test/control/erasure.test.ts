@@ -312,7 +312,7 @@ describe.each(['a free name', 'a tenant that was created again'])(
     async function uploaded() {
       const site = await deployed(['acme']);
       await site.backUp();
-      const body = site.bucket.objects.get(filesOf(site)[0] as string);
+      const body = site.bucket.objects.get(filesOf(site)[0] as string) as Uint8Array;
       await site.must('DELETE', acme);
       if (target !== 'a free name') await site.must('PUT', acme, {});
       const upload = { method: 'POST', headers: { authorization: 'Bearer secret' }, body };

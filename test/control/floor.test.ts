@@ -26,7 +26,8 @@ test('a fence and a revision from before the emptying are refused', async () => 
       body: 'v',
       headers: { authorization: 'Bearer secret', ...headers },
     };
-    return (await site.world.settle(site.fetch('/t/acme/v1/kv/report', init))) as Response;
+    const response = await site.world.settle(site.fetch('/t/acme/v1/kv/report', init));
+    return response ?? expect.fail('the write has no response');
   };
   const work = async () => {
     await put(site, 'acme', 'v');

@@ -56,7 +56,7 @@ test.each([{}, { labels: { owner: 'bob' } }])(
   async (settings) => {
     const site = await deployed(['other']);
     site.group('acme').refuse = ({ to }) =>
-      to === 1 && site.registryKeys('tenants/acme').length > 0;
+      to === 1 && site.registryKeys('tenants/').includes('tenants/acme');
     expect((await signUp(site, ann)).status).toBe(503);
     expect((await signUp(site, bob, settings)).json.code).toBe('not-ready');
     site.group('acme').refuse = () => false;

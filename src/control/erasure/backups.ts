@@ -39,7 +39,7 @@ export function ownersInRegistry(
     const known = id === origin ? origin : await originOfId(context, name, id);
     if (known === null) return 'unproven';
     if (known !== origin) {
-      const mayBeCopy = (await readFormerId(context, known))?.origin.may_be_copy;
+      const mayBeCopy = (await readFormerId(context, id))?.origin.may_be_copy;
       return mayBeCopy && !keep?.includes(known) ? 'unproven' : 'other';
     }
     if (id !== name) return 'customer';

@@ -140,7 +140,7 @@ export async function namesPurgedLater(env: ControlEnv, source: RestoreSource) {
   if (!general || source.untilMs === Number.MAX_SAFE_INTEGER) return { names: [], warnings: [] };
   const warnings: string[] = [];
   const warn = (error: unknown) => {
-    warnings[0] ??= `A later backup of the registry could not be read, so a new tenant may get the ID of one that was erased or purged after the restored time. Run the restore again, or remove those IDs from your application. The cause was: ${reasonOf(error)}`;
+    warnings[0] ??= `A later backup of the registry could not be read, so an implicit tenant may get the ID of one that was erased or purged after the restored time. Run the restore again, or remove those IDs from your application. The cause was: ${reasonOf(error)}`;
     return null;
   };
   const names = await withTimeout(listMs, async () => {
@@ -155,7 +155,7 @@ export async function namesPurgedLater(env: ControlEnv, source: RestoreSource) {
   return { names: names ?? [], warnings };
 }
 
-/** A replacement or deletion also retires a name, but the operator may recreate that customer under its first ID. */
+/** A replacement or deletion also retires a name, but that customer may return as an implicit tenant. */
 async function purgedNamesIn(files: Files, backup: Backup): Promise<string[]> {
   const living = new Set<string>();
   const names: string[] = [];
