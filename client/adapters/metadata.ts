@@ -3,8 +3,9 @@
  * companion key in the same transaction. The companion's name extends the key's, so permissions, deletes
  * and reverts that apply to a prefix cover both.
  *
- * Other clients don't maintain the companion, so it counts only if it is not older than the value. A
- * revert or a copy can rewrite an outdated companion, so it also records the value's size and checksum.
+ * Only a touch maintains the companion (src/router/rest/keys/metadata.ts), so it counts only if it is not
+ * older than the value. A revert or a copy can rewrite an outdated companion, so it also records the value's
+ * size and checksum.
  */
 import type { Item, Operation } from '../index.ts';
 

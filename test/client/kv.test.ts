@@ -35,7 +35,6 @@ test("each call takes one request, and ignores the client's weaker consistency",
 test.each<[string, (db: Client) => Promise<unknown>]>([
   ['a put of the same value', (db) => db.put('ns/a', '1')],
   ['an increment', (db) => db.increment('ns/a')],
-  ['a touch', (db) => db.touch('ns/a', { ttl: '1h' })],
   ['a delete and a put', (db) => db.delete('ns/a').then(() => db.put('ns/a', '1'))],
   ['damage to the companion', (db) => db.put(metadataKeyOf('ns/a'), 'null')],
 ])('%s by another client removes the metadata', async (_, write) => {
@@ -43,6 +42,23 @@ test.each<[string, (db: Client) => Promise<unknown>]>([
   await kv.put('a', '1', { metadata: 'm' });
   expect(await metadata()).toEqual(['m', 'm']);
   await write(db);
+  expect(await metadata()).toEqual([null, null]);
+});
+
+test('a touch keeps the metadata, which then expires with the key', async () => {
+  const { db, kv, metadata } = open();
+  await kv.put('a', '1', { metadata: 'm', expirationTtl: 60 });
+  await db.touch('ns/a', { ttl: '1h' });
+  expect(await metadata()).toEqual(['m', 'm']);
+  const [value, companion] = await db.getMany(['ns/a', metadataKeyOf('ns/a')]);
+  expect(Number(companion?.expiresAt) - Number(value?.expiresAt)).toBe(1_000);
+});
+
+test('a touch does not revive the metadata of an earlier value', async () => {
+  const { db, kv, metadata } = open();
+  await kv.put('a', '1', { metadata: 'm' });
+  await db.put('ns/a', '2');
+  await db.touch('ns/a', { ttl: '1h' });
   expect(await metadata()).toEqual([null, null]);
 });
 
