@@ -1,5 +1,8 @@
 /** The service keeps separate idempotency keys for each caller (router/rest/keys/idempotency.ts). */
 
+/** An open connection keeps the rights of the token that opened it, so only the token function reveals a new user. */
+export const checkTokenEveryMs = 5_000;
+
 const decode = (base64url = '') => atob(base64url.replace(/-/g, '+').replace(/_/g, '/'));
 
 /** Returns a JWT's claims without verifying them. Throws for any other token. */

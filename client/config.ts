@@ -6,7 +6,7 @@
 
 import type { CallOptions, Calls } from './calls.ts';
 import { within } from './deadline.ts';
-import { QuorateError } from './errors.ts';
+import { invalid, QuorateError } from './errors.ts';
 import { type Follower, followRange } from './follow-range.ts';
 import { Item, parsed, type WireItem } from './item.ts';
 import { notifyEach } from './listeners.ts';
@@ -16,7 +16,6 @@ import * as rule from './rules.ts';
 import type { Schema } from './schema.ts';
 import { childOf, type Duration, nowMs } from './time.ts';
 import { decode } from './typed.ts';
-import { warnOnce } from './warn.ts';
 
 /**
  * Storage that keeps the last known configuration across restarts, such as a file or localStorage.
@@ -162,6 +161,7 @@ export class Config<T extends object> {
     return {
       selection: { range: { prefix: this.prefix } },
       replays: true,
+      followsCaller: true,
       onRead: (copy) => this.useRead(copy, { signal: this.closed.signal }),
       onChange: ({ items, revision }) => this.replace(byName(this.prefix, items), revision),
       onMessage: () => {
@@ -282,10 +282,12 @@ export async function readItems(calls: Calls, prefix: string, options: CallOptio
   return { items: checkedByName(prefix, items), revision };
 }
 
-/** Names the items that were read or loaded, and warns if the prefix lacks its slash. */
+/** Names the items that were read or loaded, and throws if the prefix lacks its slash, because every setting would seem to be missing. */
 function checkedByName(prefix: string, items: readonly Item[]): Items {
-  if (/[^/]$/.test(prefix) && items.some(({ key }) => key.startsWith(`${prefix}/`)))
-    warnOnce(`the names in config('${prefix}') start with a slash; use config('${prefix}/')`);
+  if (/[\p{L}\d]$/u.test(prefix) && items.some(({ key }) => key.startsWith(`${prefix}/`)))
+    throw invalid(
+      `the names in config('${prefix}') would start with a slash; use config('${prefix}/')`,
+    );
   return byName(prefix, items);
 }
 

@@ -35,24 +35,26 @@ export function refusal(
     const message = `${code}: ${base} returned 504${suffix}`;
     return { code, message, status, waitMs, retryable: !isWrite, outcome: outcomeOf(isWrite) };
   }
-  // The response came from a proxy. A 4xx other than a timeout, or a redirect to the API's new address,
-  // means that the request was not forwarded. A redirect elsewhere may lead to an error page. No 5xx is
-  // proof: Cloudflare retries, so even its 521 (connection refused) may follow a delivered request.
+  // The response came from a proxy. Most 4xx statuses, and a redirect to the API's new address, mean that
+  // the request was not forwarded. A redirect elsewhere may lead to an error page. A proxy may retry by itself,
+  // so a 429 or any 5xx, even Cloudflare's 521 (connection refused), may follow a delivered request.
   const isKnown =
     status > 300 &&
     status < 499 &&
     status !== 303 &&
     status !== 408 &&
+    status !== 429 &&
     (!target || target.replace(/\/t\/[^/]+/, '').includes('/v1/'));
+  const retryable = status === 429 || status >= 500;
   const ifDown = isWrite ? '; the write may have taken effect' : '';
   const ifRefused = `; check the URL${status === 401 || status === 403 ? ' and your credentials' : ''}`;
-  const suffix = hint || (status >= 500 ? ifDown : ifRefused);
+  const suffix = hint || (retryable ? ifDown : ifRefused);
   return {
     code: 'not-quorate',
     message: `${base} returned ${status}, but not a Quorate response${suffix}`,
     status,
     waitMs,
-    retryable: status === 429 || status >= 500,
+    retryable,
     outcome: outcomeOf(isWrite && !isKnown),
   };
 }

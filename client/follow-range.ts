@@ -20,6 +20,8 @@ export interface Follower {
   readonly reusesSocket?: boolean;
   /** The watch fails instead of taking a page's last connection. */
   readonly sparesConnection?: boolean;
+  /** The watch connects again when the token function returns another user's token. */
+  readonly followsCaller?: boolean;
   /** With `single`, a read fails at once instead of retrying, and the next round repeats it. */
   readonly reads?: Pick<ApiRequest, 'single'>;
   /** Receives the copy that a round has begun with. It may be of another tenant than the last one. */
@@ -81,7 +83,7 @@ class Round {
 
   /** Applies the watch's changes, and throws when the round is over. */
   async follow(first: RangeCopy): Promise<void> {
-    const { selection, replays, sparesConnection = false } = this.follower;
+    const { selection, replays, sparesConnection = false, followsCaller = false } = this.follower;
     this.step = 'watch';
     this.startedMs = nowMs();
     const stop = childOf(this.signal);
@@ -110,6 +112,7 @@ class Round {
       canPoll: true,
       reusesSocket,
       sparesConnection,
+      followsCaller,
       seen,
       lost,
     };

@@ -37,6 +37,8 @@ interface SocketMessage {
 }
 
 export interface SharedSocket {
+  /** The token whose rights the socket has. */
+  readonly token: string | undefined;
   /** False once the socket has closed or been released, or its tenant is gone. */
   isUsable: boolean;
   isReleased: boolean;
@@ -65,14 +67,14 @@ export async function openSocket(calls: Calls, token?: string): Promise<SharedSo
     single: true,
     token,
   });
-  return shareSocket(new WebSocket(`${url()}?ticket=${ticket}`, protocol));
+  return shareSocket(new WebSocket(`${url()}?ticket=${ticket}`, protocol), token);
 }
 
 /**
  * Resolves once the service has responded to the first ping.
  * When the timer fires, a socket that has responded and has watches is pinged again, and any other is closed.
  */
-function shareSocket(socket: WebSocket): Promise<SharedSocket> {
+function shareSocket(socket: WebSocket, token?: string): Promise<SharedSocket> {
   const watches: SharedSocket['watches'] = new Map();
   const send = (message: object) => socket.send(requestJson(message));
   return new Promise((resolve, reject) => {
@@ -95,7 +97,7 @@ function shareSocket(socket: WebSocket): Promise<SharedSocket> {
       if (watches.size === 0) close();
       for (const listener of watches.values()) listener({ op: 'progress' }, 0);
     };
-    const shared = { isUsable: true, isReleased: false, release, send, close, watches };
+    const shared = { token, isUsable: true, isReleased: false, release, send, close, watches };
     // A socket from before a change of the network may never report that it is broken.
     const unsubscribe = onOnline(close);
     const ping = () => {

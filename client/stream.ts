@@ -31,7 +31,7 @@ export async function openStream(
   options: Range & WatchOptions,
   from: number | undefined,
   controller: AbortController,
-  prefer?: string,
+  { prefer, token }: { readonly prefer?: string | undefined; readonly token?: string } = {},
 ): Promise<AsyncGenerator<Message, void, undefined>> {
   const query = queryOf({ from, only: options.only, prev: options.previous || undefined });
   const clear = after(idleTimeoutMs, () => controller.abort());
@@ -40,6 +40,7 @@ export async function openStream(
     path: `/v1/watch?${rangeQuery(options)}${query && `&${query}`}`,
     kind: 'read',
     headers: { accept: 'text/event-stream', ...(prefer && { prefer }) },
+    ...(token !== undefined && { token }),
   } as const;
   const { body, headers } = await calls
     .open(request, controller.signal, /event-stream/)

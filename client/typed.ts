@@ -5,10 +5,10 @@
  * Schema cannot be inspected, but it reports where a value is wrong. So a read tries the other
  * readings of the value at those paths, until the schema accepts one.
  */
+import { invalid } from './errors.ts';
 import {
   base64,
   encodeValue,
-  familyOf,
   Item,
   isBinary,
   type Key,
@@ -16,10 +16,11 @@ import {
   type Value,
   type WireItem,
 } from './item.ts';
+import { fieldName } from './json.ts';
 import { type Checked, mismatch, namesOf, type Schema, validate } from './schema.ts';
 import { parse } from './shape.ts';
 import { runSteps, type Steps } from './steps.ts';
-import { warnOnce } from './warn.ts';
+import { tagOf } from './tag.ts';
 
 /** A union reports one issue for all its fields, whose readings are then tried in combination. */
 const roundsMax = 200;
@@ -54,32 +55,37 @@ export function encodeForSchema(given: unknown, what: string): string | Uint8Arr
   return encodeValue(isAmbiguous ? JSON.stringify(given) : (given as Value), what, true);
 }
 
-/** Validates and encodes a value, and warns if a read would not return it. */
+/** Validates and encodes a value, and throws if a read would not return it. */
 export async function encodeTyped(schema: Schema<unknown>, key: Key, given: unknown) {
   const what = `the value of ${key}`;
-  const value = await validate(schema, given, what);
   const body = encodeForSchema(given, what);
-  await warnIfAltered(schema, body, given, value, what);
+  const value = await validate(schema, given, what);
+  await refuseIfAltered(schema, body, given, what);
   return { body, value };
 }
 
-/** Warns unless reading `body` restores `given`, or `value`, which is the schema's output for it. */
-export async function warnIfAltered(
+/** Throws unless the schema accepts `body`, and restores the bytes in `given`. */
+export async function refuseIfAltered(
   schema: Schema<unknown>,
   body: string | Uint8Array,
   given: unknown,
-  value: unknown,
   what: string,
 ): Promise<void> {
   const wire =
     typeof body === 'string' ? { value: body } : { value: base64(body), encoding: 'base64' };
-  const isReadBack = await decode(schema, new Item(wire as WireItem), what)
-    .then(
-      (read) => outline(read.input) === outline(given) || outline(read.value) === outline(value),
-    )
-    .catch(() => false);
-  if (!isReadBack)
-    warnOnce(`${what} cannot be read back with its schema; store plain data`, familyOf(what));
+  const refuse = (reason: string, cause?: unknown) =>
+    invalid(
+      `${what} could not be read back with its schema, so store plain data: ${reason}`,
+      cause,
+    );
+  const read = await decode(schema, new Item(wire as WireItem), 'its stored form').catch(
+    (cause) => {
+      throw refuse(Object(cause).message ?? String(cause), cause);
+    },
+  );
+  const restored = bytesIn(read.input);
+  const lost = bytesIn(given).find((path) => !restored.includes(path));
+  if (lost !== undefined) throw refuse(`${lost} would no longer be bytes`);
 }
 
 /**
@@ -226,12 +232,9 @@ function lookalike(value: object): object {
   return new Proxy({}, { get, has: (_, name) => name in value });
 }
 
-/** Returns the value's JSON, followed by the built-in type of each part. */
-function outline(value: unknown): string {
-  let types = '';
-  const json = JSON.stringify(value, function (name, part) {
-    if (part !== undefined) types += {}.toString.call(this[name]);
-    return ArrayBuffer.isView(this[name]) ? this[name].byteLength : part;
-  });
-  return json + types;
+/** Names the parts of a value that are bytes. The value has passed `encodeValue`, so it has no cycle. */
+function bytesIn(value: unknown, path: readonly string[] = []): string[] {
+  if (ArrayBuffer.isView(value) || tagOf(value).endsWith('ArrayBuffer')) return [fieldName(path)];
+  if (!isObject(value) || value.toJSON) return [];
+  return Object.entries(value).flatMap(([name, field]) => bytesIn(field, [...path, name]));
 }

@@ -7,9 +7,9 @@
 import { once } from 'node:events';
 import { constants } from 'node:os';
 import type { Command } from 'commander';
-import type { Key, Lock } from '../../client/index.ts';
+import type { Key } from '../../client/index.ts';
 import { inPath } from '../../client/item.ts';
-import { acquire } from '../../client/lock.ts';
+import { acquire, Lock } from '../../client/lock.ts';
 import { queryOf, rangeQuery } from '../../client/query.ts';
 import type { Duration } from '../../client/time.ts';
 import type { V1 } from '../../src/common/responses/v1.ts';
@@ -48,8 +48,9 @@ export function defineLocks(program: Command): void {
       .option('--wait <time>', 'how long to wait for the lock (default: no limit)', duration)
       .addHelpText(
         'after',
-        '\nThe command gets two environment variables:' +
-          '\n  QUORATE_FENCE       for writes to Quorate: a write with this value in its\n                      KV-Fence header succeeds only while you hold the lock' +
+        '\nThe command gets three environment variables:' +
+          '\n  QUORATE_LOCK        for the JavaScript client: the handle for db.heldLock(), as\n                      JSON' +
+          '\n  QUORATE_FENCE       for writes over HTTP: a write with this value in its\n                      KV-Fence header succeeds only while you hold the lock' +
           '\n  QUORATE_LOCK_TOKEN  for writes to other systems: a fencing token, which is\n                      a number that grows with each new holder' +
           '\n\nIf the lock cannot be renewed or quorate receives a signal, the command and its\nchild processes receive SIGTERM. quorate releases the lock once they have all' +
           '\nexited, and returns the exit code of the command.\n\nIf there is no command to run, quorate prints the fencing token and holds the\nlock until you stop it.',
@@ -196,6 +197,7 @@ async function hold(
 async function run(lock: Lock, [program = '', ...args]: readonly string[]): Promise<number> {
   const env = {
     ...process.env,
+    QUORATE_LOCK: JSON.stringify(Lock.handleOf(lock)),
     QUORATE_LOCK_TOKEN: String(lock.token),
     QUORATE_FENCE: `${encodeURIComponent(lock.name)}=${lock.token}`,
   };

@@ -45,7 +45,7 @@ async function compare(db: Client, key: string, options: CallOptions): Promise<C
     { type: 'put', key, value: '', ttl: `${probeTtlMs}ms` },
     { type: 'get', key },
   ] as const;
-  const read = (await db.txn({ then }, options)).results[1];
+  const read = (await db.txn({ then }, { ...options, once: false })).results[1];
   const nowMs = performance.now();
   const wallMs = Date.now();
   const expiresAt = read?.type === 'get' && read.item?.expiresAt;

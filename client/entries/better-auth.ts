@@ -4,7 +4,7 @@
  *   const auth = betterAuth({ database, secondaryStorage: quorateStorage(db) });
  */
 import type { Client, Duration } from '../index.ts';
-import { isFull, setRecent } from '../internal.ts';
+import { isFull, readOptions, rule, setRecent } from '../internal.ts';
 
 export interface StorageOptions {
   /** Default: `auth/`. */
@@ -20,7 +20,8 @@ const once = true;
 /** The request counters that a full tenant may skip. These routes need a signed cookie, so nobody can guess at them. */
 const sessionCounter = /^[^|]*\|\/(get-session|sign-out|revoke-session|revoke-other-sessions)$/;
 
-export function quorateStorage(db: Client, { prefix = 'auth/' }: StorageOptions = {}) {
+export function quorateStorage(db: Client, options: StorageOptions = {}) {
+  const { prefix = 'auth/' } = readOptions('quorateStorage', options, { prefix: rule.printable });
   /** The values that were read last. Better Auth updates an entry by calling `set` right after `get`. */
   const seen = new Map<string, string>();
   return {

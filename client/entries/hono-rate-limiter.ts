@@ -5,6 +5,7 @@
  */
 import { lastResetOf, noteReset, refusalOf } from '../adapters/refusals.ts';
 import type { Client } from '../index.ts';
+import { readOptions, rule } from '../internal.ts';
 
 export interface StoreOptions {
   /** Default: `hono-rate/`. Give each middleware its own store and prefix. */
@@ -17,7 +18,10 @@ interface Refusal {
   uncounted: number;
 }
 
-export function quorateStore(db: Client, { prefix = 'hono-rate/' }: StoreOptions = {}) {
+export function quorateStore(db: Client, settings: StoreOptions = {}) {
+  const { prefix = 'hono-rate/' } = readOptions('quorateStore', settings, {
+    prefix: rule.printable,
+  });
   let windowMs = 60_000;
   let limit: number | undefined;
   const refusalFor = (key: string) => refusalOf<Refusal>(db, [prefix + key, lastResetOf(key)]);

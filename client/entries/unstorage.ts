@@ -5,7 +5,7 @@
  */
 import { isMetadataKey } from '../adapters/metadata.ts';
 import { type Client, connect, type Value } from '../index.ts';
-import { invalid } from '../internal.ts';
+import { invalid, readOptions, rule } from '../internal.ts';
 
 export interface DriverOptions {
   /** Default: `unstorage/`. `clear` deletes every key with this prefix. */
@@ -35,12 +35,15 @@ export default function namedDriver(options: NamedOptions = {}) {
     const env = (globalThis as { process?: { env: Record<string, string> } }).process?.env;
     const { url = env?.QUORATE_URL, token = env?.QUORATE_TOKEN, tenant } = options;
     if (!url) throw invalid('the driver has no address; set QUORATE_URL or the option url');
-    db ??= connect(url, { token, tenant });
+    db ??= connect(url, { token, ...(tenant !== undefined && { tenant }) });
     return db;
   }, options);
 }
 
-export const quorateDriver = (db: Client, options?: DriverOptions) => driverOf(() => db, options);
+const driverRules = { prefix: rule.printable, ttl: rule.printable };
+
+export const quorateDriver = (db: Client, options?: DriverOptions) =>
+  driverOf(() => db, readOptions('quorateDriver', options, driverRules));
 
 function driverOf(db: () => Client, { prefix = 'unstorage/', ttl }: DriverOptions = {}) {
   const watches = new Set<AbortController>();
@@ -93,7 +96,7 @@ function driverOf(db: () => Client, { prefix = 'unstorage/', ttl }: DriverOption
       return items.filter(isItem).map(({ key }) => key.slice(prefix.length));
     },
     async clear(base = '') {
-      // A strict client refuses an empty prefix.
+      // The client refuses an empty prefix.
       const range = prefix + base ? { prefix: prefix + base } : { start: '\0' };
       await db().delete(range, { once: true });
     },

@@ -1,5 +1,5 @@
 /** A client's running live stores. A new store starts from their data, and they all notice a new user's token. */
-import { callerOf } from '../caller.ts';
+import { callerOf, checkTokenEveryMs } from '../caller.ts';
 import type { Calls } from '../calls.ts';
 import { setRecent } from '../recent.ts';
 import { after, onAbort } from '../time.ts';
@@ -13,9 +13,6 @@ export interface RunningStore {
   /** Ends the store's watch, and reads its keys again. */
   restart(): void;
 }
-
-/** An open connection keeps the rights of the token that opened it, so only the token function reveals a new user. */
-const checkTokenEveryMs = 5_000;
 
 const stoppedMax = 32;
 

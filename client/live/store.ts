@@ -17,6 +17,8 @@ import { type AnySnapshot, noData, type State, View } from './view.ts';
 
 export class LiveStore implements RunningStore {
   readonly query: LiveQuery;
+  /** Has only the data of `initial`. */
+  readonly firstSnapshot: AnySnapshot;
   private readonly calls: Calls;
   private readonly view: View;
   private readonly listeners = new Set<(snapshot: AnySnapshot) => void>();
@@ -32,6 +34,7 @@ export class LiveStore implements RunningStore {
     this.query = query;
     this.view = new View(query, schema, () => notifyEach(this.listeners, this.view.snapshot));
     void this.update({ content: contentOf(initial, query) });
+    this.firstSnapshot = this.view.snapshot;
   }
 
   get content(): Content | null {

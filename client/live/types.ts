@@ -40,6 +40,15 @@ export interface Live<S> {
    */
   getSnapshot(): S;
   /**
+   * Always returns the snapshot of `initial`, even if the store has newer data. React needs that to hydrate
+   * what the server has rendered, so pass this function as the third argument of `useSyncExternalStore`.
+   *
+   * @example
+   * const initial = await db.live({ key: 'visits' }).load();
+   * const { value } = db.live({ key: 'visits' }, { initial }).getServerSnapshot();
+   */
+  getServerSnapshot(): S;
+  /**
    * Reads the keys once, and returns them as plain JSON for another store's `initial`. If this store has no
    * subscriber, its snapshot then has them too. Throws if the read fails.
    *

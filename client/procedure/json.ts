@@ -1,5 +1,6 @@
 /** The input and the result of a procedure travel as JSON, so they must be values that JSON does not change. */
 import { invalid, QuorateError } from '../errors.ts';
+import { kindOf } from '../tag.ts';
 
 /** `T` with `never` in place of everything that JSON would change, such as the methods of a date or a map. */
 export type AsJson<T> = T extends string | number | boolean
@@ -34,13 +35,16 @@ export function fromJson(text: string): unknown {
   return text === '' ? undefined : JSON.parse(text);
 }
 
-/** A replacer for `JSON.stringify`. `value` differs from the given one if that has a method `toJSON`. */
+/** A replacer for `JSON.stringify`. `value` is the result of `toJSON`, if the given value has that method. */
 function refuseChanges(this: Record<string, unknown>, name: string, value: unknown): unknown {
   const given = this[name];
   // An undefined property is left out, and reads as undefined again. In an array, it would become null.
-  const isKept = given === undefined ? !Array.isArray(this) : given === value && isPlain(given);
+  const isKept =
+    given === undefined
+      ? !Array.isArray(this)
+      : isPlain(given) && typeof Object(given).toJSON !== 'function';
   if (isKept) return value;
-  const kind = Object(given) === given ? `a ${Object(given).constructor?.name}` : String(given);
+  const kind = given === undefined || typeof given === 'number' ? given : kindOf(given);
   throw new TypeError(`${name === '' ? 'it' : `"${name}"`} is ${kind}`);
 }
 

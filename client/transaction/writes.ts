@@ -6,7 +6,7 @@ import { type Duration, wireTtl } from '../time.ts';
 import { type KeyId, keyWithId, textOf, textOrCopy } from './keys.ts';
 import type { TransactionPutOptions } from './types.ts';
 
-interface Put {
+export interface Put {
   readonly type: 'put';
   readonly value: string | Uint8Array;
   readonly ttl?: Duration | undefined;

@@ -121,7 +121,7 @@ export function curlSnippet({
 /** Wraps `source`, which calls `db`, in the code that connects to the tenant. */
 export const clientSnippet = (tenant: string, source: string): string =>
   `import { connect } from 'quorate-client';
-const db = connect('${serviceOf(tenant)}', { ${token.value && 'token, '}strict: true });
+const db = connect('${serviceOf(tenant)}'${token.value && ', { token }'});
 
 ${source}`;
 

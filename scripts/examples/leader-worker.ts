@@ -90,7 +90,7 @@ async function main(): Promise<void> {
   const { url, stop } = await exampleService();
   try {
     const [first = '', ...others] = names;
-    const db = connect(url, { token: process.env.API_TOKEN, strict: true });
+    const db = connect(url, { token: process.env.API_TOKEN });
     startWorker(first, url, values.stall);
     await untilLeading(first, db, stopping.signal).catch(() => {});
     if (!stopping.signal.aborted) for (const name of others) startWorker(name, url, '0');

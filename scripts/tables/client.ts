@@ -154,7 +154,7 @@ function membersOf(node: Node): Node[] {
   return [...node.members].filter(
     (member) =>
       !/^(private|protected|static|override|\[)/.test(member.getText()) &&
-      !commentOf(member).text.includes('@internal'),
+      !/@internal|@deprecated/.test(commentOf(member).text),
   );
 }
 

@@ -11,10 +11,10 @@ import { waits } from '../support/waits.ts';
 
 const app = createRouter();
 let nowMs = 0;
-let wallOffsetMs = performance.timeOrigin;
+let wallOffsetMs = Math.round(performance.timeOrigin);
 
 beforeEach(() => {
-  wallOffsetMs = performance.timeOrigin;
+  wallOffsetMs = Math.round(performance.timeOrigin);
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
   const wall = vi.spyOn(Date, 'now').mockImplementation(() => wallOffsetMs + nowMs);
   return () => {
@@ -302,8 +302,7 @@ test('a mistake in an option shows at the first call that has it', async () => {
   using warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
   await flags({}, { waitUntil: () => expect.unreachable('Illegal invocation') });
   expect(warn).toHaveBeenCalledWith(expect.stringContaining('ctx.waitUntil(work)'));
-  await flags({ onEvent: console as never });
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining('"onEvent"'));
+  expect(() => flags({ onEvent: console as never })).toThrow('"onEvent"');
   await expect(flags({}, { timeout: 5 })).rejects.toThrow('not a duration');
   await expect(flags({}, { signal: AbortSignal.abort() })).rejects.toThrow('aborted');
 });

@@ -15,7 +15,8 @@ async function rotating({ api, serve, direct }: Simulated, revokes: boolean) {
   let current = first;
   const fetch = async (url: string, init: RequestInit = {}) => {
     const response = await serve(url, init);
-    if (current === second || init.method === 'GET') return response;
+    const isRead = init.method === 'GET' || String(init.body).startsWith('{"then":[{"type":"get"');
+    if (current === second || isRead) return response;
     current = second;
     if (revokes) await api('DELETE', `/v1/tokens/${first.id}`);
     return new Response('Bad Gateway', { status: 502 });

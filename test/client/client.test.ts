@@ -147,7 +147,7 @@ describe('history', () => {
   test('an invalid date is rejected', async () => {
     const { db } = inProcess();
     await db.put('a', '1');
-    await expect(db.get('a', { at: new Date('?') })).rejects.toMatchObject({ code: 'bad-request' });
+    await expect(db.get('a', { at: new Date('?') })).rejects.toThrow('invalid Date');
   });
 
   test('changes are yielded newest first, each revision once across all pages', async () => {

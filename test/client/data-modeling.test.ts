@@ -12,7 +12,7 @@ const { book, cancel, rename, bookingsOf, fillGuestIndex } = await import(
 
 let db: Client;
 beforeEach(() => {
-  ({ db } = inProcess({ strict: true, once: true }));
+  ({ db } = inProcess());
 });
 
 const booking = (start: number, end: number, rest = {}) => ({

@@ -1,4 +1,4 @@
-/** `connect(service, { once: true })`, and the adapters on such a client, which is strict as in `openTenant`. */
+/** A write has an idempotency key by default, but the adapters decide for themselves. */
 // biome-ignore-all lint/suspicious/noThenProperty: `then` is a field of a transaction
 import { expect, test, vi } from 'vitest';
 import { quorateStorage } from '../../client/entries/better-auth.ts';
@@ -16,16 +16,16 @@ import { type Client, type ConnectOptions, connect } from '../../client/index.ts
 import { lost } from './fake.ts';
 import { inProcess } from './in-process.ts';
 
-const defaults = { once: true, strict: true };
 const put = { type: 'put', key: 'k', value: 1 } as const;
 
 /** Records each request's idempotency key. */
-function recorded(options: ConnectOptions = defaults) {
+function recorded(options: ConnectOptions = {}) {
   const service = inProcess();
   const keys: (string | null)[] = [];
-  const faults = { losesResponse: false };
+  const faults = { losesResponse: false, resends: false };
   const fetch = async (url: string, init?: RequestInit) => {
     keys.push(new Headers(init?.headers).get('idempotency-key'));
+    if (faults.resends) await service.fetch(url, init);
     const response = await service.fetch(url, init);
     if (!faults.losesResponse) return response;
     faults.losesResponse = false;
@@ -55,14 +55,18 @@ test('each write has a key of its own, unless the call names one', async () => {
   expect(keys.at(-1)).toBe('"mine"');
 });
 
-test('a string does not become a key that all writes share', async () => {
-  const { db } = recorded({ once: 'shared' as never });
-  await db.increment('n');
-  expect(await db.increment('n')).toMatchObject({ value: 2 });
+test('a write that a browser or proxy resends is applied once', async () => {
+  const { db, faults } = recorded();
+  faults.resends = true;
+  const debit = { type: 'increment', key: 'n', by: -10 } as const;
+  expect(await db.increment('n', { by: -10 })).toMatchObject({ value: -10 });
+  await db.txn({ then: [debit] });
+  await db.txn({ then: [debit, { type: 'get', key: 'n' }] });
+  expect((await db.get('n'))?.json()).toBe(-30);
 });
 
-test('calls that return stored values have no key, so their response may exceed 16 KiB', async () => {
-  const { db, keys } = recorded();
+test('a response may exceed 16 KiB, unless a resend would repeat an increment', async () => {
+  const { db } = recorded();
   const value = 'x'.repeat(20_000);
   await db.put('big', value, { once: false });
   await db.get('big');
@@ -75,7 +79,13 @@ test('calls that return stored values have no key, so their response may exceed 
     { type: 'delete', key: 'big', prev: true },
   ] as const)
     expect(JSON.stringify(await db.txn({ then: [read, put] }))).toContain(value);
-  expect(keys.filter(Boolean)).toEqual([]);
+  await db.put('big', value);
+  const then = [
+    { type: 'get', key: 'big' },
+    { type: 'increment', key: 'n' },
+  ] as const;
+  await expect(db.txn({ then })).rejects.toThrow('once: false');
+  expect(await db.txn({ then }, { once: false })).toMatchObject({ results: [{}, { value: 1 }] });
 });
 
 test('the response to the largest transaction of writes can be stored', async () => {
@@ -144,7 +154,7 @@ test.each(Object.keys(adapters).flatMap((name) => ['', 'p/'].map((prefix) => [na
   async (name, prefix) => {
     const warn = vi.spyOn(console, 'warn');
     const outcomes = [];
-    for (const { db, keys } of [recorded({}), recorded()])
+    for (const { db, keys } of [recorded({ once: false }), recorded()])
       outcomes.push([await adapters[name]?.(db, prefix), keys.filter(Boolean).length]);
     expect(outcomes[1]).toEqual(outcomes[0]);
     expect(warn).not.toHaveBeenCalled();

@@ -24,9 +24,9 @@ describe.each([
   });
   afterAll(() => edge.stop());
 
-  test('leaves the outcome of a write unknown, and the write is not retried', async () => {
+  test('leaves the outcome of a write without `once` unknown, and it is not retried', async () => {
     const before = requests;
-    await expect(connect(edge.url).put('a', '1')).rejects.toMatchObject({
+    await expect(connect(edge.url).put('a', '1', { once: false })).rejects.toMatchObject({
       code: 'commit-timeout',
       status: 504,
       outcome: 'unknown',
@@ -59,7 +59,7 @@ describe.each([
     'makes `quorate put` exit with 5',
     { tags: 'long' },
     async () => {
-      const args = ['test/support/quorate.ts', 'put', 'a', '1', '--server', edge.url];
+      const args = ['test/support/quorate.ts', 'put', 'a', '1', '--no-once', '--server', edge.url];
       const exit = await new Promise((resolve) =>
         execFile(process.execPath, args, (error, _, stderr) => resolve([error?.code, stderr])),
       );

@@ -34,7 +34,7 @@ test('on a server, only the calls of a client for a path fail, and always say wh
   const fetch = vi.fn();
   vi.stubGlobal('fetch', fetch);
   const token = vi.fn();
-  const db = connect('/kv', { strict: true, token });
+  const db = connect('/kv', { token });
   const calls = [
     ...Array.from({ length: 20 }, () => () => db.put('a', 1)),
     () => db.watch({ key: 'a' }).next(),

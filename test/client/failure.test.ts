@@ -64,10 +64,11 @@ describe('a write without an idempotency key', () => {
     ['a lost connection', lost],
     ['no answer', hang],
     ["a proxy's error page", page],
+    ["a proxy's 429", () => new Response('slow down', { status: 429 })],
     ['504', problem(504, 'commit-timeout', { outcome: 'unknown' })],
   ])('is not retried after %s, and reports an unknown outcome', async (_, fault) => {
     const { db, sent } = fakeService([fault, written]);
-    const error = await failed(db.put('a', '1'));
+    const error = await failed(db.put('a', '1', { once: false }));
     expect(error).toMatchObject({ outcome: 'unknown', retryable: false });
     expect(sent.length).toBe(1);
   });
@@ -75,9 +76,9 @@ describe('a write without an idempotency key', () => {
   test.each<[string, Responder]>([
     ['a service that refuses connections', refused],
     ['503 that says that nothing was written', problem(503, 'overloaded')],
-    ['429', () => new Response('slow down', { status: 429 })],
+    ["Quorate's 429", problem(429, 'rate-limited')],
   ])('is retried after %s', async (_, fault) => {
-    const { db, sent } = fakeService([fault, written]);
+    const { db, sent } = fakeService([fault, written], { once: false });
     expect(await settled(db.put('a', '1'))).toMatchObject({ revision: 8 });
     expect(sent.length).toBe(2);
   });
@@ -127,12 +128,18 @@ test.each<[number, string, string?]>([
   [302, 'unknown', 'https://status.example/down'],
   [302, 'not-applied', 'https://new.example/v1/increment/n'],
   [403, 'not-applied'],
-])("after a proxy's %i, a write is %s and is not retried", async (status, outcome, location) => {
-  const headers = location ? { location } : {};
-  const { db, sent } = fakeService([() => new Response('', { status, headers })]);
-  expect(await failed(db.increment('n'))).toMatchObject({ outcome, retryable: false });
-  expect(sent.length).toBe(1);
-});
+])(
+  "after a proxy's %i, a plain write is %s and is not retried",
+  async (status, outcome, location) => {
+    const headers = location ? { location } : {};
+    const { db, sent } = fakeService([() => new Response('', { status, headers })]);
+    expect(await failed(db.increment('n', { once: false }))).toMatchObject({
+      outcome,
+      retryable: false,
+    });
+    expect(sent.length).toBe(1);
+  },
+);
 
 describe('deadlines', () => {
   const never = () => new Promise<never>(() => {});
@@ -151,7 +158,15 @@ describe('deadlines', () => {
     ],
     ['keep', (limits) => client().config('', { ...limits, keep: { read: never, write: never } })],
     ['a schema', (limits) => client().put('a', 1, { ...limits, schema })],
-    ['a change', (limits) => client().update('a', never, limits)],
+    [
+      'a change',
+      (limits) =>
+        fakeService([json({ revision: 7, succeeded: true, results: [] })]).db.update(
+          'a',
+          never,
+          limits,
+        ),
+    ],
     ['all pages', (limits) => fakeService([endless]).db.list({ prefix: '' }, limits)],
   ])('timeout and signal cover %s', async (_, call) => {
     const outcome = 'not-applied';
@@ -287,9 +302,10 @@ describe('the queue', () => {
 describe('the circuit breaker', () => {
   test('opens when half of the calls fail, sends single probes, and closes on the first success', async () => {
     let isUp = false;
-    const { db, sent, events } = fakeService([
-      (request) => (isUp ? json(item)(request) : lost(request)),
-    ]);
+    const { db, sent, events } = fakeService(
+      [(request) => (isUp ? json(item)(request) : lost(request))],
+      { once: false },
+    );
     for (let n = 0; n < 10; n++) await failed(db.put(`k${n}`, '1'));
     expect(events.at(-1)).toMatchObject({ type: 'circuit', state: 'open' });
     const count = sent.length;
@@ -308,7 +324,7 @@ describe('the circuit breaker', () => {
     const [old, probe] = [Promise.withResolvers<Response>(), Promise.withResolvers<Response>()];
     const failures = Array<Responder>(10).fill(lost);
     const responders = [() => old.promise, ...failures, () => probe.promise, json(item)];
-    const { db, events } = fakeService(responders);
+    const { db, events } = fakeService(responders, { once: false });
     const oldPut = db.put('old', '1').catch(() => {});
     for (const _ of failures) await failed(db.put('a', '1'));
     await pass(1_000);

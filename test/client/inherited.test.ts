@@ -1,14 +1,11 @@
 /** Options that are getters of a class, or inherited defaults, work like those of a plain object. */
 // biome-ignore-all lint/suspicious/noThenProperty: `then` is a field of a transaction
 // biome-ignore-all lint/suspicious/noExplicitAny: each call takes its options in several forms
-import { EventEmitter } from 'node:events';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { quorateProvider } from '../../client/entries/openfeature.ts';
 import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
 import { connect } from '../../client/index.ts';
-import { storeMethods } from '../../src/embed/methods.ts';
-import { copyOfClient } from './copy.ts';
 import { problem } from './fake.ts';
 import { inProcess } from './in-process.ts';
 
@@ -40,7 +37,6 @@ const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
   (db, form) => db.get('k', form({ revision: 3, via: 'leader' })),
   (db, form) => db.get('k', form({ signal })),
   (db, form) => db.put('k', 1, form({ ifRevision: 3, once: 'a', ttl: '1m' })),
-  (db, form) => db.put('k', 1, form({ if_match: 3, kv_fence: 'lock=1', once: 'a' })),
   (db, form) => db.touch('k', form({ ifRevision: 3, once: 'a', ttl: '1m' })),
   (db, form) => db.increment('k', form({ once: 'a', max: 3 })),
   (db, form) => db.increment('k', form({ signal })),
@@ -56,7 +52,7 @@ const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
       Object.assign(form({ ttl: '1h' }), { type: 'touch', key: 'b' }),
       Object.assign(form({ end: 'd' }), { type: 'delete', start: 'c' }),
     ];
-    return db.txn(form({ compare: [compare], then }), { once: 'a' });
+    return db.txn(form({ compare: [compare], then, all_or_nothing: true }), { once: 'a' });
   },
   (db, form) => db.watch(form({ prefix: 'k' }), form({ from: 3, only: 'put' })).next(),
   (db, form) => db.changes(form({ prefix: 'k', from: 2 }), form({ to: 3 })).next(),
@@ -81,23 +77,21 @@ const calls: ((db: any, form: Form, service: any) => Promise<unknown>)[] = [
     connectAdmin(service).tokens.create('a', form({ scope: 'read', prefixes: ['a/'] })),
 ];
 
-describe.each([false, true])('with strict: %s', (strict) => {
-  test.each(calls)('inherited options cause the same requests (%#)', async (call) => {
-    const outcomes = [];
-    for (const form of [(fields: object) => fields, asInstance, asDefaults]) {
-      const sent: unknown[] = [];
-      const fetch = async (url: string, { headers, body, cf }: any) => {
-        const path = url.replace(/[?&]timeout=\d+ms/, '');
-        sent.push([path.split(/[?&]/).sort(), headers, body && JSON.parse(body), cf]);
-        return problem(400, 'reached')(undefined as never);
-      };
-      const db = connect({ fetch }, { strict });
-      outcomes.push({ sent, code: await call(db, form, { fetch }).catch(({ code }) => code) });
-    }
-    const [plain] = outcomes;
-    expect(plain?.code).toMatch(/^(reached|aborted|GENERAL)$/);
-    expect(outcomes).toEqual([plain, plain, plain]);
-  });
+test.each(calls)('inherited options cause the same requests (%#)', async (call) => {
+  const outcomes = [];
+  for (const form of [(fields: object) => fields, asInstance, asDefaults]) {
+    const sent: unknown[] = [];
+    const fetch = async (url: string, { headers, body, cf }: any) => {
+      const path = url.replace(/[?&]timeout=\d+ms/, '');
+      sent.push([path.split(/[?&]/).sort(), headers, body && JSON.parse(body), cf]);
+      return problem(400, 'reached')(undefined as never);
+    };
+    const db = connect({ fetch });
+    outcomes.push({ sent, code: await call(db, form, { fetch }).catch(({ code }) => code) });
+  }
+  const [plain] = outcomes;
+  expect(plain?.code).toMatch(/^(reached|aborted|GENERAL)$/);
+  expect(outcomes).toEqual([plain, plain, plain]);
 });
 
 test('inherited options apply to the later steps of a call', async () => {
@@ -114,18 +108,8 @@ test('inherited options apply to the later steps of a call', async () => {
   }
 });
 
-test("a released client does not send an object's other getters to the service", async () => {
+test('a transaction applies all that its parts inherit', async () => {
   const { db } = inProcess();
-  const step = Object.assign(asInstance({ description: 'mine' }), {
-    type: 'put',
-    key: 'k',
-    value: 1,
-  });
-  expect(await db.txn({ then: [step] })).toMatchObject({ succeeded: true });
-});
-
-test("a strict client applies all that a transaction's parts inherit", async () => {
-  const { db } = inProcess({ strict: true });
   const then = [asInstance({ ...increment, max: 3 })];
   const txn = { compare: [asInstance({ ...compare, op: '<' })], then };
   expect(await db.txn(txn)).toMatchObject({ succeeded: true, results: [{ value: 2 }] });
@@ -158,35 +142,6 @@ describe('an inherited bound never widens a range', () => {
   });
 
   test.each([
-    [{}, { start: 'b/', end: undefined }, ['b/', null]],
-    [{}, { start: undefined, end: 'b0' }, [null, 'b0']],
-    [{ start: undefined }, { end: 'b0' }, [null, 'b0']],
-    [{}, { start: 'b/' }, ['b/', undefined]],
-    [{ start: 'b/', end: undefined }, {}, ['b/', undefined]],
-  ])(
-    "openStore's delete step with %o and the getters %o has the bounds %o",
-    async (own, getters, bounds) => {
-      let sent: any;
-      const store = storeMethods(async (_, init) => {
-        sent = JSON.parse(String(init?.body)).then[0];
-        return Response.json({});
-      });
-      await store.txn({ then: [Object.assign(asInstance(getters), own, { type: 'delete' })] });
-      // The service refuses a bound that is null.
-      expect([sent.start, sent.end]).toEqual(bounds);
-    },
-  );
-
-  test('an own side that hides an inherited prefix causes a warning', async () => {
-    const { connect } = await copyOfClient();
-    const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-    const db = connect({ fetch: async () => new Response(null, { status: 403 }) });
-    await db.delete(Object.assign(asInstance({ prefix: 'b/' }), { end: 'b0' })).catch(() => {});
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('ignores its inherited "prefix"')]]);
-    warn.mockRestore();
-  });
-
-  test.each([
     { prefix: 'b/', end: 'b0' },
     { key: 'b/1', end: 'b0' },
     { start: undefined, end: 'b0' },
@@ -203,7 +158,7 @@ describe('an inherited bound never widens a range', () => {
   });
 });
 
-describe.each([false, true])('a method can use its object, with strict: %s', (strict) => {
+describe('a method can use its object', () => {
   test("as remember's ttl", async () => {
     class Retention {
       readonly #days = 7;
@@ -211,14 +166,13 @@ describe.each([false, true])('a method can use its object, with strict: %s', (st
         return `${this.#days}d` as const;
       }
     }
-    const { db } = inProcess({ strict });
+    const { db } = inProcess();
     await db.remember('webhook', () => 1, new Retention());
     expect(Number((await db.get('webhook'))?.expiresAt) - Date.now()).toBeGreaterThan(86_400_000);
   });
 
   test('as waitUntil', async () => {
     class Context {
-      readonly strict = strict;
       readonly #pending: unknown[] = [];
       waitUntil(work: unknown) {
         this.#pending.push(work);
@@ -234,118 +188,27 @@ describe.each([false, true])('a method can use its object, with strict: %s', (st
   });
 });
 
-test('a getter without a value has the effect that it had in 0.10.0', async () => {
-  const { db } = inProcess();
-  const empty = (name: string) => asInstance({ [name]: null });
-  const { revision } = await db.put('jobs/1', 'old');
-  for (const name of ['revision', 'timeout'])
-    expect((await db.get('jobs/1', empty(name)))?.text()).toBe('old');
-  expect((await db.list({ prefix: 'jobs/' }, empty('order'))).items).toHaveLength(1);
-  await db.transaction((tx) => tx.put('jobs/1', 'new', empty('ttl')));
-  const tail = Object.assign(asInstance({ end: undefined }), { start: 'jobs/' });
-  await expect(db.delete(tail)).rejects.toMatchObject({ code: 'invalid-value' });
-  expect(await db.revert(Object.assign(tail, { at: revision }))).toMatchObject({ restored: 1 });
-  await db.put('n', 1, { ttl: '1h' });
-  await db.update('n', () => 2, empty('ttl'));
-  expect((await db.get('n'))?.expiresAt).toBeNull();
-  await expect(db.increment('n', empty('max'))).rejects.toMatchObject({ code: 'invalid-value' });
-});
+test.each([{ ifRevision: undefined }, { ifrevision: 3 }])(
+  'the inherited mistake %o is refused',
+  async (fields) => {
+    const { db, requests } = inProcess();
+    for (const form of [asInstance, asDefaults])
+      await expect(db.put('k', 1, form(fields))).rejects.toMatchObject({ code: 'invalid-value' });
+    expect(requests).toEqual([]);
+  },
+);
 
-test.each([
-  [{ queue: [] }, 'reached'],
-  [{ concurrency: 'high' }, 'reached'],
-  [{ queue: 0 }, 'queue-full'],
-])('with the getter %o, the last call of a burst fails with %s', async (getters, code) => {
-  const service = { fetch: async () => problem(400, 'reached')(undefined as never) };
-  const db = connect(service, Object.assign(asInstance(getters), { timeout: '2s' }));
-  const burst = Array.from({ length: 70 }, () => db.get('a').catch((error) => error.code));
-  expect((await Promise.all(burst)).at(-1)).toBe(code);
-});
-
-describe('programs that passed their own objects to 0.10.0', () => {
-  function recorder() {
-    const sent: { url: string; init: any }[] = [];
-    const fetch = async (url: string, init: any) => {
-      sent.push({ url, init });
-      return new Response(null, { status: 403 });
-    };
-    return { sent, fetch };
+test("a body's toJSON decides what is sent", async () => {
+  class Body {
+    toJSON() {
+      return { scope: 'read', prefixes: ['a/'] };
+    }
   }
-
-  test("a body's toJSON decides what is sent", async () => {
-    class Body {
-      toJSON() {
-        return { scope: 'read', prefixes: ['a/'] };
-      }
-    }
-    const service = recorder();
-    const { tenants, tokens } = connectAdmin(service);
-    const body: any = new Body();
-    await Promise.allSettled([
-      tokens.create('a', body),
-      tenants.create('a', body),
-      tenants.update('a', body),
-    ]);
-    expect(service.sent.map(({ init }) => init.body)).toEqual(Array(3).fill(JSON.stringify(body)));
-  });
-
-  test.each([new EventEmitter(), { once: 'false', strict: 'false' }])(
-    '%o turns on neither once nor strict',
-    async (options: any) => {
-      const service = recorder();
-      await connect(service, options)
-        .put('a', 1, { unknown: 1 } as any)
-        .catch(() => {});
-      expect(service.sent.map(({ init }) => init.headers['idempotency-key'])).toEqual([undefined]);
-    },
-  );
-
-  test.each<[object, object, (db: any, given: any, service: any) => Promise<unknown>]>([
-    [{ prefix: 'a/' }, { start: 'a/', end: 'a0' }, (db, range) => db.list(range)],
-    [{ start: 'a/', end: 'a0' }, { prefix: 'a/' }, (db, range) => db.list(range)],
-    [{ start: 'a' }, { prefix: 'a', key: 'a' }, (db, range) => db.delete(range, { once: 'a' })],
-    [{ end: 'a' }, { prefix: 'a' }, (db, range) => db.transaction((tx: any) => tx.list(range))],
-    [{ prefix: '' }, { key: 'a' }, (db, range) => db.delete(range, { once: 'a' })],
-    [{ prefix: 'a/' }, { start: 'a/' }, (db, range) => db.transaction((tx: any) => tx.list(range))],
-    [{ key: 'a' }, { prefix: 'a/' }, (db, range) => db.changes(range, { from: 1 }).next()],
-    [
-      { type: 'put', key: 'a', value: 1 },
-      { prefix: 'a/', op: 'PUT', target: 'a', revision: 3, description: 'mine' },
-      (db, step) => db.txn({ then: [step] }),
-    ],
-    [{ token: 'a' }, { tenant: 'a' }, (_, given, to) => connectAdmin(to, given).tenants.get('a')],
-    [{}, { size: 'large' }, (_, given, to) => connectAdmin(to).tenants.create('a', given)],
-    [{}, { size: 'large' }, (_, given, to) => connectAdmin(to).tenants.update('a', given)],
-  ])('%o is unaffected by the getters %o', async (own, getters, call) => {
-    const requests = [];
-    for (const given of [own, Object.assign(asInstance(getters), own)]) {
-      const service = recorder();
-      await call(connect(service), given, service).catch(() => {});
-      const withoutTimeout = (url: string) => url.replace(/timeout=\d+ms/, '');
-      requests.push(service.sent.map(({ url, init }) => [withoutTimeout(url), init.body]));
-    }
-    expect(requests[0]).toHaveLength(1);
-    expect(requests[1]).toEqual(requests[0]);
-  });
-
-  test('a key hides an inherited prefix only in a range', async () => {
-    const service = recorder();
-    const options = Object.assign(asInstance({ prefix: 'mine/' }), { key: 'a' });
-    await connect(service)
-      .locks(options)
-      .catch(() => {});
-    expect(service.sent.map(({ url }) => url)).toEqual([expect.stringContaining('prefix=mine')]);
-  });
-
-  test('a method is not an option', async () => {
-    class Query {
-      prefix = 'a/';
-      start() {}
-    }
-    const service = recorder();
-    await connect(service)
-      .list(new Query() as any)
-      .catch(() => {});
-    expect(service.sent.map(({ url }) => url)).toEqual([expect.not.stringContaining('start')]);
-  });
+  const bodies: unknown[] = [];
+  const fetch = async (_: string, init: any) => {
+    bodies.push(JSON.parse(init.body));
+    return new Response(null, { status: 403 });
+  };
+  await expect(connectAdmin({ fetch }).tokens.create('a', new Body() as any)).rejects.toThrow();
+  expect(bodies).toEqual([new Body().toJSON()]);
 });

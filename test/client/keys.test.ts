@@ -2,7 +2,8 @@
 /** Counters, updates, items, schemas, lists and options, against the real router. */
 import { inspect } from 'node:util';
 import * as v from 'valibot';
-import { expect, expectTypeOf, onTestFinished, test, vi } from 'vitest';
+import { expect, expectTypeOf, test } from 'vitest';
+import type { Compare } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 test('increment takes one request, also for a binary key and in a transaction', async () => {
@@ -13,7 +14,7 @@ test('increment takes one request, also for a binary key and in a transaction', 
   expect(requests).toHaveLength(1);
   const { results } = await db.txn({ then: [{ type: 'increment', key, ttl: '1h', max: 2 }] });
   expect(results).toEqual([{ ...first, type: 'increment', exceeded: true, created: false }]);
-  await expect(db.increment('n', { by: Number.NaN })).rejects.toThrow('safe integer');
+  await expect(db.increment('n', { by: 0.5 })).rejects.toThrow('safe integer');
 });
 
 test('a TTL keeps its milliseconds in put, touch and txn', async () => {
@@ -37,20 +38,14 @@ test('a TTL keeps its milliseconds in put, touch and txn', async () => {
   expect(Number(first?.expiresAt) - Number(second?.expiresAt)).toBe(250);
 });
 
-test('a numeric ttl and a numeric comparison of values work, but warn', async () => {
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
+test('a version compares as a number, and a value as text', async () => {
   const { db } = inProcess();
-  await db.txn({ compare: [{ key: 'n', target: 'version', op: '>', value: 49 }] });
-  expect(warn).not.toHaveBeenCalled();
-  await db.increment('n', { by: 9, ttl: 60 as never });
-  const spent = await db.txn({
-    all_or_nothing: true,
-    compare: [{ key: 'n', target: 'value', op: '>', value: 49 }],
-    then: [{ type: 'increment', key: 'n', by: -50, min: 0 }],
-  });
-  expect(spent).toMatchObject({ succeeded: false, exceeded: true, results: [{ value: 9 }] });
-  expect(warn.mock.calls.join()).toMatch(/in seconds.*as text/);
+  await db.put('n', 9);
+  const holds = async (part: Compare) => (await db.txn({ compare: [part] })).succeeded;
+  expect(await holds({ key: 'n', target: 'version', op: '<', value: 10 })).toBe(true);
+  expect(await holds({ key: 'n', target: 'value', value: 9 })).toBe(true);
+  expect(await holds({ key: 'n', target: 'value', op: '>', value: '10' })).toBe(true);
+  await expect(holds({ key: 'n', target: 'value', op: '>', value: 10 })).rejects.toThrow('as text');
 });
 
 test('update keeps the lease, unless ttl replaces or removes it', async () => {
@@ -122,19 +117,10 @@ test('for await reads a list page by page, at one revision', { tags: 'long' }, a
   expect((await db.list({ prefix: 'k/' })).items).toHaveLength(1_099);
 });
 
-test('an unknown option is a type error, and is reported once at run time', async () => {
+test('an unknown option is a type error, and is refused at run time', async () => {
   const { db } = inProcess();
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
-  await db.withLock('job', (lock) => lock.update('n', () => 1, { ttl: '1m' }), { wait: '1s' });
-  await db.update('n', () => 2);
-  expect(warn).not.toHaveBeenCalled();
   // @ts-expect-error The option is `ttl`.
-  for (const value of [1, 2]) await db.put('a', value, { expirationTtl: 60 });
+  await expect(db.put('a', 1, { expirationTtl: 60 })).rejects.toThrow('"expirationTtl"');
   // @ts-expect-error `limit` belongs in the second argument.
-  await db.list({ prefix: '', limit: 1 });
-  expect(warn.mock.calls).toEqual([
-    [expect.stringContaining('put() ignores the unknown option "expirationTtl"')],
-    [expect.stringContaining('list() ignores the unknown option "limit"')],
-  ]);
+  await expect(db.list({ prefix: '', limit: 1 })).rejects.toThrow('"limit"');
 });

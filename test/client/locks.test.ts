@@ -204,7 +204,7 @@ describe('repeated requests', () => {
       request.startsWith('PUT') ? Promise.reject(new Error('lost')) : send(),
     );
     await db.withLock('l', async () => {
-      const put = () => db.put('a', '').catch(({ code }) => code);
+      const put = () => db.put('a', '', { once: false }).catch(({ code }) => code);
       await expect.poll(put, { interval: 1 }).toBe('circuit-open');
     });
     expect(await owners(service.db)).toEqual([]);

@@ -54,7 +54,10 @@ test.each([refused, unknownHost, problem(503, 'no-leader')])(
 
 test('an increment with an unknown outcome is retried only with once', async () => {
   const { db, hosts } = nodes({ a: lost, b: lost, c: counted });
-  await expect(db.increment('n')).rejects.toMatchObject({ outcome: 'unknown', retryable: false });
+  await expect(db.increment('n', { once: false })).rejects.toMatchObject({
+    outcome: 'unknown',
+    retryable: false,
+  });
   expect(hosts).toEqual(['a']);
   expect(await db.increment('n', { once: true })).toMatchObject({ value: 1 });
   expect(hosts).toEqual(['a', 'b', 'c']);
@@ -121,7 +124,9 @@ test('a list of URLs must be valid, and name one tenant', () => {
 test('a browser that cannot reach another origin gets a hint about CORS_ORIGINS', async () => {
   vi.stubGlobal('location', { origin: 'https://app.example' });
   const { db } = nodes({ a: lost });
-  await expect(db.put('a', '1')).rejects.toThrow('add https://app.example to its CORS_ORIGINS');
+  await expect(db.put('a', '1', { once: false })).rejects.toThrow(
+    'add https://app.example to its CORS_ORIGINS',
+  );
 });
 
 test.each([
@@ -165,6 +170,6 @@ test.each([
 ])('a write moves on only if it was never sent: %j', async (cause, expected) => {
   const a = () => Promise.reject(new TypeError('fetch failed', { cause }));
   const { db, hosts } = nodes({ a, b: counted });
-  await Promise.allSettled([db.increment('n')]);
+  await Promise.allSettled([db.increment('n', { once: false })]);
   expect(hosts.join('')).toBe(expected);
 });

@@ -55,14 +55,9 @@ test('a load that takes longer than an evaluation waits finishes in the backgrou
 });
 
 test.each([{ maxage: '1s' }, { waitUntil: 'load' }, { timeout: null }])(
-  'a strict client serves the flags despite the option %o',
-  async (options) => {
-    const provider = quorateProvider(fakeService([page], { strict: true }).db, options as never);
-    expect(await settled(provider.resolveBooleanEvaluation('a'))).toMatchObject({ value: true });
+  'the option %o is refused at once, and not at each evaluation',
+  (options) => {
+    const create = () => quorateProvider(fakeService([page]).db, options as never);
+    expect(create).toThrow(`"${Object.keys(options)}"`);
   },
 );
-
-test('an unknown option causes a warning', () => {
-  quorateProvider(fakeService([page], { strict: true }).db, { cacheFor: '1s' } as never);
-  expect(console.warn).toHaveBeenCalledWith(expect.stringContaining('"cacheFor"'));
-});

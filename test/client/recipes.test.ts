@@ -18,7 +18,7 @@ test('the page has a recipe under each heading', () => {
   expect(recipes.length).toBe(page.match(/^## /gm)?.length);
   expect(recipes.length).toBeGreaterThan(7);
   expect(imports).toBe("import { Conflict, connect } from 'quorate-client';");
-  expect(connecting).toBe("const db = connect('http://127.0.0.1:8787', { strict: true });");
+  expect(connecting).toBe("const db = connect('http://127.0.0.1:8787');");
 });
 
 const first = program.split('\n').slice(2).join('\n');
@@ -40,7 +40,7 @@ test('the guide has examples of the ordinary calls', () => {
 test.each([['the first program', first] as const, ...recipes, ...guideExamples])(
   'the recipe runs and prints its documented output: %s',
   async (_, code) => {
-    const { db } = inProcess({ strict: true, once: true });
+    const { db } = inProcess();
     const printed: string[] = [];
     const fakeConsole = { log: (...values: unknown[]) => printed.push(values.join(' ')) };
     const expected = [...code.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, text]) => text);
@@ -76,7 +76,7 @@ test('the React hook in docs/develop/client.md follows its current prefix', asyn
       return getSnapshot();
     },
   });
-  const { db } = inProcess({ strict: true, once: true });
+  const { db } = inProcess();
   await db.put('a/flag', 1);
   await db.put('b/flag', 2);
   await expect.poll(() => useLive(db, 'a/').items).toMatchObject([{ value: '1' }]);
@@ -99,7 +99,7 @@ test('the Hono middleware in docs/develop/integrations.md limits each user', asy
   });
   run(
     app,
-    rateLimiter(inProcess({ strict: true, once: true }).db, {
+    rateLimiter(inProcess().db, {
       limits: { api: fixedWindow({ limit: 1, per: '1h' }) },
     }),
   );

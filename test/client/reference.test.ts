@@ -45,7 +45,7 @@ test('the examples have no type errors', () => {
 test.each(examples.filter(({ name }) => name !== 'db.watch'))(
   'the example of $name runs',
   async ({ run }) => {
-    const { db } = inProcess({ strict: true });
+    const { db } = inProcess();
     await db.put('users/ann', { name: 'ann' });
     await db.put('credits/ann', 50);
     const { code } = await transform(`export default ${run}`, { loader: 'ts' });

@@ -177,12 +177,6 @@ test('an invalid result, option or stored value throws, and leaves no claim', as
   await expect(db.remember('k', never)).rejects.toThrow('did not write');
 });
 
-function warnings(): () => string {
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
-  return () => warn.mock.calls.join();
-}
-
 describe('finished work whose result cannot be stored', () => {
   async function expectNotStored(call: Promise<unknown>, code: string, result: unknown) {
     const error = (await call.catch((thrown) => thrown)) as ResultNotStored;
@@ -226,12 +220,10 @@ describe('finished work whose result cannot be stored', () => {
 });
 
 test.each([{ timeout: '0s' }, { timeout: 5 }, { wait: 'soon' }])(
-  '%j only warns, because 0.6.0 ignores it',
+  '%j is refused before the work runs',
   async (options) => {
-    warnings();
-    const { db } = inProcess();
-    expect(await db.remember('k', () => 1, options as never)).toBe(1);
-    expect(console.warn).toHaveBeenCalledWith(expect.stringContaining('ignores its invalid'));
+    const call = inProcess().db.remember('k', never, options as never);
+    await expect(call).rejects.toMatchObject({ code: 'invalid-value', outcome: 'not-applied' });
   },
 );
 
@@ -242,7 +234,6 @@ test.each([
   { schema: { '~standard': {} } },
   { reject: true },
 ])('%j is refused before the work', async (options) => {
-  warnings();
   const { db, requests } = inProcess();
   await expect(db.remember('k', never, options as never)).rejects.toMatchObject({
     code: 'invalid-value',
@@ -251,8 +242,7 @@ test.each([
   expect(requests).toEqual([]);
 });
 
-test('a schema gives every caller the real types, and without one, bytes cause a warning', async () => {
-  const logged = warnings();
+test('a schema gives every caller the real types, and without one, bytes are refused', async () => {
   const { db } = inProcess();
   const result = { at: new Date(0), bytes: Uint8Array.of(1, 2), id: '12' };
   const schema = v.object({ at: v.date(), bytes: v.instance(Uint8Array), id: v.string() });
@@ -267,21 +257,17 @@ test('a schema gives every caller the real types, and without one, bytes cause a
     await db.remember('u', () => undefined, { schema: v.optional(v.string()) }),
   ).toBeUndefined();
   await db.put('p', result, { schema });
-  expect(logged()).toBe('');
-  await db.remember('thumbnail', () => result.bytes);
-  await db.put('avatar', { image: Buffer.from('a') });
-  expect(logged()).toMatch(/thumbnail contains bytes.*avatar contains bytes/);
+  await expect(db.remember('thumbnail', () => result.bytes)).rejects.toThrow('is a Uint8Array');
+  await expect(db.put('avatar', { image: Buffer.from('a') })).rejects.toThrow('"image"');
 });
 
-test('bytes that the schema does not restore cause a warning', async () => {
-  const logged = warnings();
+test('bytes that the schema does not restore are refused', async () => {
   const schema = v.looseObject({ id: v.number() });
-  await inProcess().db.remember('loose', () => ({ id: 1, image: Uint8Array.of(1) }), { schema });
-  expect(logged()).toContain('loose cannot be read back with its schema');
+  const work = () => ({ id: 1, image: Uint8Array.of(1) });
+  await expect(inProcess().db.remember('loose', work, { schema })).rejects.toThrow('"image"');
 });
 
 test('ttl can depend on the result, and a mistake in it loses no work', async () => {
-  const logged = warnings();
   const { db, group } = inProcess();
   await db.remember('k', () => ({ seconds: 100 }), { ttl: ({ seconds }) => `${seconds}s` });
   const mistakes = {
@@ -289,13 +275,14 @@ test('ttl can depend on the result, and a mistake in it loses no work', async ()
     negative: () => '-5s' as const,
   };
   for (const [key, ttl] of Object.entries(mistakes)) {
-    expect([await db.remember(key, () => 1, { ttl }), await db.remember(key, never)]).toEqual([
-      1, 1,
-    ]);
+    await expect(db.remember(key, () => 1, { ttl })).rejects.toMatchObject({
+      message: expect.stringMatching(/stored without a TTL.*(no expiry|-5s is not a duration)/),
+      outcome: 'unknown',
+    });
   }
-  expect(logged()).toMatch(/no expiry.*-5s is not a duration/);
   group.host.nowMs += 90_000;
-  expect([await db.remember('k', never), await db.get('thrown')]).toEqual([{ seconds: 100 }, null]);
+  expect(await db.remember('k', never)).toEqual({ seconds: 100 });
+  for (const key of Object.keys(mistakes)) expect(await db.remember(key, never)).toBe(1);
   group.host.nowMs += 20_000;
   expect(await db.get('k')).toBeNull();
 });

@@ -1,12 +1,12 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
-/** Revisions and fencing tokens repeat after a tenant is emptied, so the client must not rely on them alone. */
+/** Revisions and fencing tokens repeat after a tenant is deleted, so the client must not rely on them alone. */
 import { expect, test, vi } from 'vitest';
 import { type Client, connect } from '../../client/index.ts';
 import { follow } from '../support/follow.ts';
 import { type Simulated, simulated } from './simulated.ts';
 
 async function empty({ api, direct }: Simulated): Promise<void> {
-  expect((await api('POST', '/admin/tenants/default/replace', {})).status).toBeLessThan(300);
+  expect((await api('DELETE', '/admin/tenants/default')).status).toBeLessThan(300);
   await direct.get('a');
 }
 

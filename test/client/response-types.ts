@@ -21,11 +21,8 @@ import type { LocationHint } from '../../src/common/placement/location-hints.ts'
 import type { Tenant } from '../../src/common/responses/tenant.ts';
 import type { V1 } from '../../src/common/responses/v1.ts';
 import type { tenantPatch } from '../../src/common/settings/tenant-settings.ts';
-import type * as store from '../../src/embed/types.ts';
 import type { tenantBody } from '../../src/router/admin/tenant-schemas.ts';
 import type { tokenBody } from '../../src/router/rest/access/tokens.ts';
-import type { readKeyQuery } from '../../src/router/rest/keys/read-key.ts';
-import type { listQuery } from '../../src/router/rest/list/list.ts';
 
 /** JSON has no `undefined`. */
 type Sent<T> = T extends string ? T : { [Field in keyof T]: Sent<Exclude<T[Field], undefined>> };
@@ -70,16 +67,9 @@ assertType<Fits<V1['item'], { lease: string }>>();
 // @ts-expect-error The server has no such field.
 assertType<Fits<V1['item'], { key: string; lease_id?: string }>>();
 
-type Same<A, B> = [Exclude<A, B> | Exclude<B, A>] extends [never] ? true : false;
-
-// `openStore` passes its options on as parameters. Its types omit only these.
-type Untyped = 'at' | 'contains' | 'count_only' | 'counts' | 'value_bytes';
-assertType<Same<keyof store.ListOptions | Untyped, keyof typeof listQuery>>();
-assertType<Same<keyof store.ReadOptions | 'at' | 'as', keyof typeof readKeyQuery>>();
-
 declare const options: { readonly a?: number; readonly b?: number };
-readOptions('warn', 'method', options, { a: printable, b: printable });
-// @ts-expect-error: the client would warn of its own option
-readOptions('warn', 'method', options, { a: printable });
+readOptions('method', options, { a: printable, b: printable });
+// @ts-expect-error: the client would refuse its own option
+readOptions('method', options, { a: printable });
 // @ts-expect-error: the client would silently ignore this option
 ({ a: printable, b: printable, c: printable }) satisfies Rules<typeof options>;

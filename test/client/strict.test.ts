@@ -1,11 +1,10 @@
-/** What a strict client refuses, and that other clients still run the same calls. */
+/** What the client refuses before it sends anything, because the call would run without a guard. */
 // biome-ignore-all lint/suspicious/noThenProperty: `then` is a field of a transaction
 // biome-ignore-all lint/suspicious/noExplicitAny: these are the calls of JavaScript programs
 import * as v from 'valibot';
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { connect } from '../../client/index.ts';
-import { copyOfClient } from './copy.ts';
 import { fakeService, json, problem } from './fake.ts';
 import { inProcess } from './in-process.ts';
 
@@ -21,8 +20,6 @@ const refusal = (text: string) => ({
   message: expect.stringContaining(text),
 });
 
-/** A client logs each warning only once, and other files in this process expect the same ones. */
-const lenient = await copyOfClient();
 const reached = async () => problem(400, 'reached')(undefined as never);
 
 afterEach(() => vi.restoreAllMocks());
@@ -38,13 +35,27 @@ const mistakes: [string, Call][] = [
   ['empty "once"', (db) => db.put('k', 1, { once: '' })],
   ['empty "once"', (db) => db.txn({ then: [put] }, { once: null })],
   ['option "once"', (db) => db.put('k', 1, { once: 0 })],
-  ['empty "if_match"', (db) => db.put('k', 1, { if_match: none })],
-  ['empty "idempotency_key"', (db) => db.increment('k', { idempotency_key: '' })],
+  ...['if_match', 'if_none_match', 'idempotency_key', 'kv_fence'].map((name): [string, Call] => [
+    `no option "${name}"`,
+    (db) => db.put('k', 1, { [name]: '1' }),
+  ]),
   [
-    'cannot use the option "idempotency_key"',
-    (db) => db.put('k', 1, { idempotency_key: 'a', once: 'b' }),
+    'no option "kv_fence"',
+    (db) => db.transaction((tx: any) => tx.put('k', 1), { kv_fence: 'a=1' }),
   ],
-  ['empty "kv_fence"', (db) => db.transaction((tx: any) => tx.put('k', 1), { kv_fence: none })],
+  ['no option "dry_run"', (db) => db.revert({ key: 'k', at: 1, dry_run: true })],
+  ["start: '\\0'", (db) => db.revert({ prefix: '', at: 1 })],
+  ...['<', '>'].map((op): [string, Call] => [
+    'compares values as text',
+    (db) => db.txn({ compare: [{ key: 'k', target: 'value', op, value: 10 }], then: [put] }),
+  ]),
+  ...['then', 'else'].flatMap((branch) =>
+    [{ min: 0 }, { max: 9 }].map((limit): [string, Call] => [
+      'needs "all_or_nothing"',
+      (db) => db.txn({ [branch]: [{ type: 'increment', key: 'n', ...limit }, put] }),
+    ]),
+  ),
+  ["such as '60s'", (db) => db.put('k', 1, { ttl: 60 })],
   ...['by', 'min', 'max'].flatMap((name): [string, Call][] => [
     [`empty "${name}"`, (db) => db.increment('k', { [name]: none })],
     [`empty "${name}"`, inTxn({ type: 'increment', key: 'k', [name]: none })],
@@ -89,14 +100,21 @@ const mistakes: [string, Call][] = [
   ['invalid Date', (db) => db.get('k', { at: badDate })],
 ];
 
-test.each(mistakes)('only a strict client refuses with %s: %s', async (text, call) => {
-  warnings();
-  const strict = fakeService([json({})], { strict: true });
-  await expect(call(strict.db)).rejects.toMatchObject(refusal(text));
-  expect(strict.sent).toEqual([]);
-  await expect(call(lenient.connect({ fetch: reached }))).rejects.toMatchObject({
-    code: 'reached',
-  });
+test.each(mistakes)('the client refuses with %s: %s', async (text, call) => {
+  const { db, sent } = fakeService([json({})]);
+  await expect(call(db)).rejects.toMatchObject(refusal(text));
+  expect(sent).toEqual([]);
+});
+
+test('a limit needs no all_or_nothing beside reads, and both of its values are accepted', async () => {
+  const { db } = inProcess();
+  const debit = { type: 'increment', key: 'a', by: -50, min: 0 } as const;
+  await db.txn({ then: [debit, { type: 'get', key: 'b' }] });
+  const then = [debit, { type: 'increment', key: 'b', by: 50 }] as const;
+  expect(await db.txn({ then, all_or_nothing: true })).toMatchObject({ exceeded: true });
+  expect(await db.get('b')).toBeNull();
+  await db.txn({ then, all_or_nothing: false });
+  expect((await db.get('b'))?.json()).toBe(50);
 });
 
 const adminMistakes: [string, Call][] = [
@@ -116,17 +134,13 @@ const adminMistakes: [string, Call][] = [
   ]),
 ];
 
-test.each(adminMistakes)('only a strict admin client refuses with %s: %s', async (text, call) => {
-  warnings();
+test.each(adminMistakes)('the admin client refuses with %s: %s', async (text, call) => {
   const fetch = vi.fn(reached);
-  await expect(call(connectAdmin({ fetch }, { strict: true }))).rejects.toMatchObject(
-    refusal(text),
-  );
+  await expect(call(connectAdmin({ fetch }))).rejects.toMatchObject(refusal(text));
   expect(fetch).not.toHaveBeenCalled();
-  await expect(call(lenient.connectAdmin({ fetch }))).rejects.toMatchObject({ code: 'reached' });
 });
 
-test('a strict admin client can reset limits and remove labels', async () => {
+test('the admin client can reset limits and remove labels', async () => {
   const tenant = { name: 'a', id: '_1', revision: 1, state: 'active' };
   const fetch = vi.fn(async (_: string, _init?: any) => Response.json(tenant));
   const change = {
@@ -135,25 +149,30 @@ test('a strict admin client can reset limits and remove labels', async () => {
     labels: { plan: null },
     regions: ['weur'],
   } as const;
-  await connectAdmin({ fetch }, { strict: true }).tenants.update('a', change);
+  await connectAdmin({ fetch }).tenants.update('a', change);
   expect(JSON.parse(fetch.mock.calls[0]?.[1].body)).toEqual(change);
 });
 
-test.each([{ tenant: none }, { tenant: '' }, { once: none }, { once: 'key' }, { tokn: 'a' }])(
-  'a strict client cannot be created with %o',
+test.each([{ tenant: none }, { tenant: '' }, { strict: false }, { once: 'key' }, { tokn: 'a' }])(
+  'a client cannot be created with %o',
   (options: any) => {
     const [name] = Object.keys(options);
-    expect(() => connect('http://kv', { strict: true, ...options })).toThrow(`"${name}"`);
+    expect(() => connect('http://kv', options)).toThrow(`"${name}"`);
   },
 );
 
+test('strict: true is still accepted', async () => {
+  expect(await inProcess({ strict: true }).db.get('k')).toBeNull();
+  expect(() => connectAdmin('http://kv', { strict: true })).not.toThrow();
+});
+
 test('an admin client has no default for once', () => {
-  const options: any = { once: true, strict: true };
+  const options: any = { once: true };
   expect(() => connectAdmin('http://kv', options)).toThrow('no option "once"');
 });
 
 test('every method reports a refusal through its promise or iterator', async () => {
-  const db: any = inProcess({ strict: true }).db;
+  const db: any = inProcess().db;
   const wrong = { colour: 'red' };
   const range = { prefix: 'k' };
   const lease = await db.leases.grant('1m');
@@ -188,80 +207,67 @@ test('every method reports a refusal through its promise or iterator', async () 
   await lease.end();
 });
 
-test('a strict client stores no invalid Date from update or remember', async () => {
-  const { db } = inProcess({ strict: true });
+test('a client stores no invalid Date from update or remember', async () => {
+  const { db } = inProcess();
   await expect(db.update('k', () => [badDate])).rejects.toMatchObject(refusal('invalid Date'));
   await expect(db.remember('k', () => badDate)).rejects.toThrow('invalid Date');
   expect(await db.get('k')).toBeNull();
 });
 
-describe.each([false, true])('with strict: %s', (strict) => {
-  test.each<Call>([
-    (db) => db.put(none, 1),
-    (db) => db.put('k', none),
-    (db) => db.list({ prefix: none }),
-    (db) => db.delete({ prefix: none }),
-    (db) => db.delete({}),
-    inTxn({ type: 'delete' }),
-    ...[Number.NaN, 0, null].map((ttl) => (db: any) => db.put('k', 1, { ttl })),
-    ...[new Map([[1, 2]]), 1n, Number.NaN, Promise.resolve()].map(
-      (part) => (db: any) => db.put('k', { part }),
-    ),
-    inTransaction((tx) => void tx.get('k')),
-  ])('a call that cannot work throws, and changes nothing (%#)', async (call) => {
-    const { db } = inProcess({ strict });
-    const { revision } = await db.put('other', 1);
-    await expect(call(db)).rejects.toMatchObject({ outcome: 'not-applied' });
-    expect(await db.list({ prefix: '' })).toMatchObject({ revision });
-  });
-
-  test('options that programs forward may be undefined', async () => {
-    const warn = warnings();
-    const { db } = inProcess({ strict, token: none, after: null, timeout: none });
-    await db.put('users/undefined', { at: new Date(0) }, { ttl: none, lease: none, signal: none });
-    await db.txn({ compare: [], then: [{ type: 'put', key: 'k', value: null, ttl: none }] });
-    await db.update('k', () => 1, { ttl: null });
-    await db.put('k', 2, { if_match: '*', idempotency_key: 'a' } as object);
-    const first = await db.list({ start: '', end: none }, { limit: none, cursor: none });
-    expect(first.items.map(({ key }) => key)).toEqual(['k', 'users/undefined']);
-    expect(await db.list({ prefix: '' }, { cursor: first.cursor as never })).toEqual(first);
-    expect(await db.delete({ start: '\0' })).toMatchObject({ deleted: 2 });
-    expect(warn).not.toHaveBeenCalled();
-  });
-
-  test("the client's own calls work", async () => {
-    const warn = warnings();
-    const { db } = inProcess({ strict, once: true });
-    const { revision } = await db.put('n', 1, { ttl: '1h' });
-    const add = (n = 0) => n + 1;
-    await db.update('n', add);
-    await db.withLock('lock', async (lock) => {
-      await lock.update('n', add);
-      await lock.transaction((tx) => {
-        tx.increment('n');
-        tx.increment('n', { max: 10 });
-      });
-    });
-    const all = await db.transaction(async (tx) => (await tx.list({ prefix: '' })).items);
-    expect(all.map((item) => item.json())).toEqual([5]);
-    expect(await db.remember('once', () => 1)).toBe(1);
-    for await (const term of db.elect('leader', 'me')) {
-      await term.touch('n', { ttl: '1h' });
-      break;
-    }
-    expect((await db.config('', { maxAge: '1s' })).get('n')).toBe(5);
-    await db.revert({ start: '\0', at: revision });
-    expect(await db.get('once')).toBeNull();
-    expect(warn).not.toHaveBeenCalled();
-  });
+test.each<Call>([
+  (db) => db.put(none, 1),
+  (db) => db.put('k', none),
+  (db) => db.list({ prefix: none }),
+  (db) => db.delete({ prefix: none }),
+  (db) => db.delete({}),
+  inTxn({ type: 'delete' }),
+  ...[Number.NaN, 0, null].map((ttl) => (db: any) => db.put('k', 1, { ttl })),
+  ...[new Map([[1, 2]]), 1n, Number.NaN, Promise.resolve()].map(
+    (part) => (db: any) => db.put('k', { part }),
+  ),
+  inTransaction((tx) => void tx.get('k')),
+])('a call that cannot work throws, and changes nothing (%#)', async (call) => {
+  const { db } = inProcess();
+  const { revision } = await db.put('other', 1);
+  await expect(call(db)).rejects.toMatchObject({ outcome: 'not-applied' });
+  expect(await db.list({ prefix: '' })).toMatchObject({ revision });
 });
 
-test('another client warns once of an undefined ifRevision, and writes', async () => {
+test('options that programs forward may be undefined', async () => {
   const warn = warnings();
-  const db = (await copyOfClient()).connect(inProcess());
-  await db.put('seat', 'ann', { once: none });
+  const { db } = inProcess({ token: none, after: null, timeout: none });
+  await db.put('users/undefined', { at: new Date(0) }, { ttl: none, lease: none, signal: none });
+  await db.txn({ compare: [], then: [{ type: 'put', key: 'k', value: null, ttl: none }] });
+  await db.update('k', () => 1, { ttl: null });
+  const first = await db.list({ start: '', end: none }, { limit: none, cursor: none });
+  expect(first.items.map(({ key }) => key)).toEqual(['k', 'users/undefined']);
+  expect(await db.list({ prefix: '' }, { cursor: first.cursor as never })).toEqual(first);
+  expect(await db.delete({ start: '\0' })).toMatchObject({ deleted: 2 });
   expect(warn).not.toHaveBeenCalled();
-  for (const name of ['bob', 'eve']) await db.put('seat', name, { ifRevision: none });
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('item?.revision ?? 0')]]);
-  expect((await db.get('seat'))?.text()).toBe('eve');
+});
+
+test("the client's own calls work", async () => {
+  const warn = warnings();
+  const { db } = inProcess();
+  const { revision } = await db.put('n', 1, { ttl: '1h' });
+  const add = (n = 0) => n + 1;
+  await db.update('n', add);
+  await db.withLock('lock', async (lock) => {
+    await lock.update('n', add);
+    await lock.transaction((tx) => {
+      tx.increment('n');
+      tx.increment('n', { max: 10 });
+    });
+  });
+  const all = await db.transaction(async (tx) => (await tx.list({ prefix: '' })).items);
+  expect(all.map((item) => item.json())).toEqual([5]);
+  expect(await db.remember('once', () => 1)).toBe(1);
+  for await (const term of db.elect('leader', 'me')) {
+    await term.touch('n', { ttl: '1h' });
+    break;
+  }
+  expect((await db.config('', { maxAge: '1s' })).get('n')).toBe(5);
+  await db.revert({ start: '\0', at: revision });
+  expect(await db.get('once')).toBeNull();
+  expect(warn).not.toHaveBeenCalled();
 });

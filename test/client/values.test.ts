@@ -51,14 +51,12 @@ class Point {
   x = 1;
 }
 
-test.each<Case>([
-  ['class', v.instance(Point), new Point()],
-  ['ambiguous', v.union([v.string(), v.date()]), at],
-])('put warns once about a value that cannot be read back: %s', async (name, schema, value) => {
+test('put refuses a value that its schema could not read back', async () => {
   const { db } = inProcess();
-  for (const id of [1, 2]) await db.put(`${name}/${id}`, value, { schema });
-  expect(console.warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining(`${name}/1`));
-  expect((await db.get(`${name}/2`))?.text()).toBe(JSON.stringify(value));
+  await expect(db.put('a', new Point(), { schema: v.instance(Point) })).rejects.toThrow(
+    'could not be read back',
+  );
+  expect(await db.get('a')).toBeNull();
 });
 
 const lenient = v.object({ n: v.optional(v.number()) });
@@ -86,19 +84,18 @@ test('update validates and types its result', async () => {
 test('an undefined option is absent, but never widens a delete', async () => {
   const { db } = inProcess();
   const none = undefined as never;
-  await db.put('a', 1, { ttl: undefined, ...{ unknown: undefined } });
+  await db.put('a', 1, { ttl: undefined });
   const open = { start: 'a', end: none };
-  await expect(db.delete({ prefix: none })).rejects.toMatchObject({ code: 'range-required' });
+  await expect(db.delete({ prefix: none })).rejects.toThrow('empty "prefix"');
   await expect(db.delete({ prefix: 5 as never })).rejects.toThrow('must be a string');
   await expect(db.delete(open)).rejects.toThrow('is undefined');
   await expect(db.revert({ ...open, at: 1 })).rejects.toThrow('is undefined');
-  await expect(db.txn({ then: [{ type: 'delete', ...open }] })).rejects.toThrow('is undefined');
+  await expect(db.txn({ then: [{ type: 'delete', ...open }] })).rejects.toThrow('"end"');
   expect((await db.list(open)).items).toHaveLength(1);
   expect((await db.txn({ then: [{ type: 'list', ...open }] })).results).toMatchObject([
     { count: 1 },
   ]);
   (await db.config('', { maxAge: undefined } as object)).close();
-  expect(await db.delete({ prefix: 'a', end: none })).toMatchObject({ deleted: 1 });
   expect(console.warn).not.toHaveBeenCalled();
 });
 
@@ -118,6 +115,6 @@ test('a list in reverse order continues from its cursor', async () => {
   const { db } = inProcess();
   for (const key of 'abc') await db.put(key, '');
   const first = await db.list({ prefix: '' }, { order: 'desc', limit: 2 });
-  const rest = await db.list({ prefix: '' }, { order: 'desc', cursor: first.cursor ?? undefined });
+  const rest = await db.list({ prefix: '' }, { cursor: first.cursor ?? undefined });
   expect([...first.items, ...rest.items].map(({ key }) => key)).toEqual(['c', 'b', 'a']);
 });

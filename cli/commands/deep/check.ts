@@ -62,7 +62,7 @@ export async function measure(connection: Connection, options: DeepOptions): Pro
   const ttl = ttlFor(forMs);
   const lease = await db.leases.grant(ttl);
   try {
-    const put = (n: number) => db.put(`${prefix}rows`, String(n), { lease });
+    const put = (n: number) => db.put(`${prefix}rows`, String(n), { lease, once: false });
     await put(0);
     const rows = await rowsOfPut(connection, put).catch((error) => {
       if (error instanceof QuorateError) return error.code;

@@ -82,7 +82,8 @@ export class Load {
 
   private put(client: string, key: string, value: string): Promise<void> {
     return this.record(client, put(key, value), async (pending) => {
-      const { revision } = await this.db.put(key, value, { lease: this.options.lease });
+      const options = { lease: this.options.lease, once: false };
+      const { revision } = await this.db.put(key, value, options);
       this.revisions.set(key, revision);
       pending.acknowledge(revision);
     });

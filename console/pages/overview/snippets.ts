@@ -16,9 +16,7 @@ const bridgeAddress = '127.0.0.1:2389';
 export function snippetsFor({ root, base, tenant, needsToken, isReadOnly }: Target) {
   const write = (line: string) => (isReadOnly ? [] : [line]);
   const header = needsToken ? ' \\\n  -H "authorization: Bearer $TOKEN"' : '';
-  const options = needsToken
-    ? '{\n  token: process.env.TOKEN,\n  strict: true,\n}'
-    : '{ strict: true }';
+  const options = needsToken ? ', { token: process.env.TOKEN }' : '';
   const bridge = (why: string) => [
     '# Start a bridge that serves gRPC for this tenant',
     ...(needsToken ? [`# TOKEN needs the scope admin${why}`] : []),
@@ -35,7 +33,7 @@ export function snippetsFor({ root, base, tenant, needsToken, isReadOnly }: Targ
     TypeScript: [
       "import { connect } from 'quorate-client';",
       '',
-      `const db = connect('${base}', ${options});`,
+      `const db = connect('${base}'${options});`,
       ...write("await db.put('greeting', 'hello');"),
       "console.log((await db.get('greeting'))?.text());",
     ].join('\n'),
@@ -48,7 +46,7 @@ export function snippetsFor({ root, base, tenant, needsToken, isReadOnly }: Targ
       '',
       'export default {',
       '  async fetch(request, env) {',
-      `    const db = connect(env.QUORATE, { tenant: '${tenant}'${needsToken ? ', token: env.TOKEN' : ''}, strict: true });`,
+      `    const db = connect(env.QUORATE, { tenant: '${tenant}'${needsToken ? ', token: env.TOKEN' : ''} });`,
       "    const kv = kvNamespace(db); // Workers KV's interface",
       ...write("    await kv.put('greeting', 'hello');"),
       "    return new Response(await kv.get('greeting'));",

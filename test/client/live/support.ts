@@ -39,7 +39,7 @@ export function onTransport(
     const [base, headers] = ['https://quorate/t/default/v1', { authorization: 'Bearer secret' }];
     return run({
       ...site,
-      db: (page?.connect ?? site.client)({ strict: true }),
+      db: (page?.connect ?? site.client)(),
       cut,
       beginOutage() {
         setDown(true);

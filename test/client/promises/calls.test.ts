@@ -52,11 +52,11 @@ const plainWrites: Calls = {
   txn: [(db) => db.txn({ then }), committed],
 };
 const idempotentWrites: Calls = {
-  put: [(db) => db.put('a', 1, { once: 'order 17' }), written],
+  ...plainWrites,
+  'put with its own key': [(db) => db.put('a', 1, { once: 'order 17' }), written],
   'conditional put': [(db) => db.put('a', 1, { ifRevision: 0 }), written],
   'conditional delete': [(db) => db.delete('a', { ifRevision: 7 }), deleted],
-  increment: [(db) => db.increment('a', once), counted],
-  txn: [(db) => db.txn({ compare, then }), committed],
+  'conditional txn': [(db) => db.txn({ compare, then }), committed],
   transaction: [(db) => db.transaction((tx) => tx.put('a', 1)), committed],
 };
 
@@ -78,7 +78,7 @@ describe.each(failures)('after $name,', ({ respond, code, isTransient, mayBeAppl
     ['an idempotent write', isTransient ? 'retried' : outcome, idempotentWrites],
   ])('%s is %s', async (_, expected, calls) => {
     for (const [name, [call, succeed]] of Object.entries(calls)) {
-      const { db, sent } = fakeService([respond, succeed]);
+      const { db, sent } = fakeService([respond, succeed], { once: calls !== plainWrites });
       const error = { code: expect.stringMatching(code), outcome: expected, retryable: false };
       const result = [await endOf(call(db)), sent.length];
       expect(result, name).toEqual(expected === 'retried' ? ['success', 2] : [error, 1]);
@@ -103,7 +103,7 @@ describe.each(failures)('after $name,', ({ respond, code, isTransient, mayBeAppl
   });
 
   test('a plain write that may have been applied reaches no other node', async () => {
-    const { db, hosts } = nodes([respond, written]);
+    const { db, hosts } = nodes([respond, written], { once: false });
     const result = await endOf(db.put('a', 1));
     if (mayBeApplied) expect([result, hosts]).toMatchObject([{ outcome }, [0]]);
     else expect(result).not.toMatchObject({ outcome: 'unknown' });
@@ -207,7 +207,10 @@ test.each(['precondition-failed', 'fenced-out', 'not-an-integer', 'counter-overf
 
 test.each([500, 503, 504])("Quorate's %i with an unknown outcome needs `once`", async (status) => {
   const client = () => fakeService([problem(status, 'any', { outcome: 'unknown' }), written]).db;
-  expect(await endOf(client().put('a', 1))).toMatchObject({ outcome: 'unknown', retryable: false });
+  expect(await endOf(client().put('a', 1, { once: false }))).toMatchObject({
+    outcome: 'unknown',
+    retryable: false,
+  });
   expect(await endOf(client().put('a', 1, once))).toBe('success');
 });
 
@@ -258,7 +261,7 @@ test.each<[string, Responder]>([
   ['`token`', problem(401, 'unauthenticated')],
   ['Worker "kv" not found', () => new Response('Worker "kv" not found', { status: 503 })],
 ])('a failed write names its cause: %s', async (cause, respond) => {
-  await expect(fakeService([respond]).db.put('a', 1)).rejects.toThrow(cause);
+  await expect(fakeService([respond]).db.put('a', 1, { once: false })).rejects.toThrow(cause);
 });
 
 describe.each([

@@ -42,7 +42,6 @@ export const failures = [
     own(503, 'no-leader'),
     own(503, 'not-ready', { creating: true }),
     own(507, 'disk-full', { retryable: true }),
-    ...pages(429),
   ]),
   ...group({ isTransient: true, mayBeApplied: true }, [
     ['a lost connection', lost, /^unreachable$/],
@@ -50,7 +49,7 @@ export const failures = [
     ['no response', hang, /^no-answer$/],
     ["a gateway's 504", page(504), /^(commit|request)-timeout$/],
     network({ errors: [{ syscall: 'connect' }, { syscall: 'read' }] }),
-    ...pages(500, 502, 503, 521),
+    ...pages(429, 500, 502, 503, 521),
   ]),
   ...group({ isTransient: false, mayBeApplied: false }, [
     network({ code: 'ENOTFOUND' }),

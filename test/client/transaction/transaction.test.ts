@@ -388,16 +388,13 @@ test("a lock's transaction is fenced, and cannot write under the lock's name", a
   await expect(lock.transaction(pay)).rejects.toMatchObject({ code: 'fenced-out' });
 });
 
-test("a lock's txn warns about a write under the lock's name, and still makes it", async () => {
+test("a lock's txn refuses a write under the lock's name", async () => {
   const { db } = inProcess();
-  const warned = warnings();
   const lock = db.heldLock(await db.acquireLock('report'));
   // biome-ignore lint/suspicious/noThenProperty: a field of a transaction; nobody awaits it
   const put = (key: string) => lock.txn({ then: [{ type: 'put', key, value: 1 }] });
   await put('reports');
-  expect(warned).toEqual([]);
-  expect((await put('report/state')).succeeded).toBe(true);
-  expect(warned).toEqual([[expect.stringContaining('report/state blocks the lock')]]);
+  await expect(put('report/state')).rejects.toThrow('reserved for the lock');
 });
 
 test('txn refuses a callback', async () => {

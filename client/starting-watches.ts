@@ -1,0 +1,63 @@
+/**
+ * A watch without `from` starts when it has connected, and a write that the program sends next may arrive sooner.
+ * So such a write first reads the current revision, and the watch rewinds to it (watch-position.ts).
+ */
+import type { Calls } from './calls.ts';
+import { deadline, type Limits } from './deadline.ts';
+import type { Key } from './item.ts';
+import { countPathOf, type Range } from './query.ts';
+import { onAbort } from './time.ts';
+
+export interface StartingWatch {
+  readonly range: Range;
+  /** A revision from before the client's next write, and the history that it belongs to. */
+  pinned?: { readonly revision: number; readonly clusterId: string | null };
+}
+
+/** A client's watches that do not know their first revision yet. */
+export class StartingWatches {
+  private readonly watches = new Set<StartingWatch>();
+
+  get size(): number {
+    return this.watches.size;
+  }
+
+  /** The watch counts as starting until it is pinned, or until `signal` is aborted. */
+  add(watch: StartingWatch, signal: AbortSignal): void {
+    this.watches.add(watch);
+    onAbort(signal, () => this.watches.delete(watch));
+  }
+
+  /** Throws a retryable error if the write has to wait. A watch whose keys cannot be read reports that itself. */
+  async pin(calls: Calls, limits: Limits): Promise<void> {
+    for (const watch of [...this.watches]) {
+      if (!this.watches.has(watch)) continue;
+      try {
+        const current = await currentRevision(calls, watch.range, limits);
+        watch.pinned ??= current;
+      } catch (error) {
+        if (Object(error).retryable || limits.signal?.aborted) throw error;
+      }
+      this.watches.delete(watch);
+    }
+  }
+}
+
+/** Reads the range's first possible key, which needs no more permissions than the watch. */
+async function currentRevision(calls: Calls, range: Range, limits: Limits) {
+  const { key, prefix, start } = range as Record<string, Key | undefined>;
+  const first = key ?? prefix ?? start;
+  let clusterId: string | null = null;
+  const onHeaders = (headers: Headers) => {
+    clusterId = headers.get('kv-cluster-id');
+  };
+  const timeout = `${calls.settings.attemptMs}ms` as const;
+  const options = { signal: limits.signal, [deadline]: limits[deadline], timeout };
+  const { revision } = await calls.read<{ revision: number }>(
+    countPathOf({ key: first?.length ? first : '\0' }),
+    { revision: 'number' },
+    options,
+    { single: true, onHeaders },
+  );
+  return { revision, clusterId };
+}
