@@ -7,7 +7,7 @@ import worker from './worker.ts';
 
 type Credential = Record<string, string>;
 
-const { tenants } = connectAdmin(openStore(env), { strict: true });
+const { tenants } = connectAdmin(openStore(env));
 const invited = { authorization: 'Bearer welcome' };
 
 async function send(method: string, path: string, headers: Credential, json?: object) {

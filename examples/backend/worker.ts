@@ -36,7 +36,7 @@ async function nameIn(request: Request): Promise<string> {
   return body.output.name;
 }
 
-const adminOf = (env: QuorateEnv) => connectAdmin(openStore(env), { strict: true });
+const adminOf = (env: QuorateEnv) => connectAdmin(openStore(env));
 
 const app = new Hono<Env>();
 

@@ -49,7 +49,7 @@ it('charges nothing during an outage', async () => {
 it('takes a payment while the members elect a new leader', async () => {
   const { tenant, pay, credits, leader } = await signUp();
   // These tests create tenants with one member, which is faster.
-  await connectAdmin(openStore(env), { strict: true }).tenants.update(tenant.id, { size: 3 });
+  await connectAdmin(openStore(env)).tenants.update(tenant.id, { size: 3 });
   const before = await leader();
   await takeLeaderAway(env, tenant);
   expect(await pay(crypto.randomUUID())).toBe(201);

@@ -43,7 +43,7 @@ function onEvent({ type, state, error }) {
 /** A live configuration reconnects by itself, and loads again after a restore. */
 async function follow() {
   live?.close();
-  live = await connect('/my/store', { strict: true, onEvent }).config('account/');
+  live = await connect('/my/store', { onEvent }).config('account/');
   const render = () => {
     owner.textContent = live.get('profile')?.name;
     balance.textContent = live.get('credits');

@@ -38,8 +38,7 @@ async function bodyOf<T>(c: Context<Env>, schema: v.GenericSchema<T>): Promise<T
 }
 
 /** `cf` places a new tenant near the visitor. */
-const tenants = (c: Context<Env>) =>
-  connectAdmin(openStore(c.env), { strict: true, cf: c.req.raw.cf }).tenants;
+const tenants = (c: Context<Env>) => connectAdmin(openStore(c.env), { cf: c.req.raw.cf }).tenants;
 const customer = (c: Context<Env>) => ({ id: c.var.jwtPayload.storeId });
 
 const app = new Hono<Env>();

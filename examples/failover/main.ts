@@ -75,7 +75,7 @@ async function killLeader(nodes: ClusterNode[]): Promise<ClusterNode> {
 
 export async function showFailover(nodes: ClusterNode[]): Promise<void> {
   const urls = nodes.map(({ url }) => url);
-  const db = connect(urls, { strict: true, timeout: '60s' });
+  const db = connect(urls, { timeout: '60s' });
   console.log('Starting the nodes a, b and c...');
   await Promise.all(nodes.map((node) => node.start()));
   const [killed] = await Promise.all([killLeader(nodes), keepWriting(db)]);
@@ -86,7 +86,7 @@ export async function showFailover(nodes: ClusterNode[]): Promise<void> {
 
   await killed.start();
   // A serializable read needs no leader. Once the other nodes are gone, only this one can serve it.
-  const returned = connect(killed.url, { strict: true, consistency: 'serializable' });
+  const returned = connect(killed.url, { consistency: 'serializable' });
   await waitFor(`node ${killed.name} to catch up`, () => hasAllWrites(returned));
   await Promise.all(nodes.filter((node) => node !== killed).map((node) => node.kill()));
   if (!(await hasAllWrites(returned))) throw new Error(`Node ${killed.name} lacks a write.`);

@@ -41,7 +41,6 @@ for (const signalName of ['SIGTERM', 'SIGINT'] as const)
 
 const db = connect(process.env.KV_URL || 'http://127.0.0.1:2379', {
   token: process.env.API_TOKEN,
-  strict: true,
   onEvent: logLateRenewal,
 });
 

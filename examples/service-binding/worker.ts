@@ -16,7 +16,7 @@ export default {
   async fetch(request, { QUORATE, QUORATE_TOKEN }) {
     const language = new URL(request.url).pathname.slice(1);
     try {
-      const db = connect(QUORATE, { token: QUORATE_TOKEN, strict: true, timeout: '5s' });
+      const db = connect(QUORATE, { token: QUORATE_TOKEN, timeout: '5s' });
       const greeting = await db.get(`greetings/${language}`);
       return new Response(greeting?.text() ?? 'no such language\n', {
         status: greeting ? 200 : 404,

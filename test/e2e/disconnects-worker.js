@@ -11,10 +11,10 @@ export default {
     const { url, method, headers, body } = request;
     const via = headers.get('via');
     if (via === 'store') {
-      const db = connect(openStore(env, url.split('/')[4]));
+      const db = connect(openStore(env, url.split('/')[4], { create: true }));
       await db.get('a');
       if (url.includes('lock')) await db.withLock('held', () => {});
-      else if (method === 'GET') for await (const _ of db.watch('a')) break;
+      else if (method === 'GET') for await (const _ of db.watch({ key: 'a' })) break;
       else await db.put('a', '1');
       return new Response();
     }

@@ -36,7 +36,7 @@ const editor = new Editor(/** @type {HTMLDialogElement} */ (element('editor')), 
 /** The token is kept only in memory, never in the URL. */
 let token = '';
 let prefix = prefixUnlessSaid;
-let db = connect(serviceUrl, { strict: true });
+let db = connect(serviceUrl);
 /** @type {import('./quorate.js').Config<Record<string, unknown>> | null} */
 let config = null;
 let ending = new AbortController();
@@ -58,7 +58,6 @@ async function begin() {
   showState('reading', null);
   db = connect(serviceUrl, {
     token,
-    strict: true,
     ...(tenant === '' ? {} : { tenant }),
     onEvent: (event) => {
       if (event.type === 'config' && !signal.aborted)

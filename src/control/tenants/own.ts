@@ -41,14 +41,9 @@ export async function unlessCreating<T>(name: string, id: Promise<T>, waitMs: nu
 }
 
 /**
- * The tenant's id, or null if the name is invalid or its tenant was deleted. `onCreate` is called before a new
- * tenant is created. Throws RegistryError.
+ * The tenant's id, or null if the name is invalid or its tenant was deleted. Throws RegistryError.
  */
-export async function ownIdOf(
-  env: ControlEnv,
-  name: string,
-  onCreate = () => {},
-): Promise<TenantId | null> {
+export async function ownIdOf(env: ControlEnv, name: string): Promise<TenantId | null> {
   const preparing = beforeFirstUse(env, name);
   if (preparing) await preparing;
   const cached = cachedIdOf(env, name);
@@ -63,21 +58,16 @@ export async function ownIdOf(
       if (isPlaceholder(record)) throw await notCreatedError(context, record);
     } else if ((await readRow(context, retiredKey(name))) !== null) return null;
     // Several first calls may race. Each repeats the steps, and one of them finishes the creation.
-    if (!(await tryToCreate(context, name, onCreate))) await sleep(retryDelayMs);
+    if (!(await tryToCreate(context, name))) await sleep(retryDelayMs);
   }
   throw new RegistryError(refused('NoLeader', false, `${name} is being created`));
 }
 
 /** Returns whether the tenant serves. Another request may be creating it with other settings. */
-async function tryToCreate(
-  context: ControlContext,
-  name: string,
-  onCreate: () => void,
-): Promise<boolean> {
+async function tryToCreate(context: ControlContext, name: string): Promise<boolean> {
   try {
     // The tenant may have data that the registry does not know of.
     const adopt = (await countVoters(context.env, firstIdOf(name))) > 0;
-    if (!adopt) onCreate();
     if (!startTimes().has(name)) startTimes().set(name, steadyMs());
     return (await createTenant(context, name, { labels: {}, adopt })).isFinished;
   } catch (error) {

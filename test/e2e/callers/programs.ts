@@ -40,13 +40,23 @@ const guardOf = (db: Client, id: string) => rateLimiter(db, { limits, timeout: '
 const noPrefix = { prefix: '' };
 const timeout = '30s';
 
+/** Sends one request without the client, and so without retries. Returns null for a missing key. */
+async function raw(store: typeof keptStore, method: string, path: string) {
+  const init = { method, headers: { accept: 'application/json' } };
+  const response = await store.fetch(`http://quorate/v1/${path}?timeout=${timeout}`, init);
+  const body = await response.json<{ value: unknown; code?: string; detail?: string }>();
+  if (response.ok) return body;
+  if (body.code === 'key-not-found') return null;
+  throw Object.assign(new Error(`${body.code}: ${body.detail}`), body);
+}
+
 type Step = (caller: Caller, key: string) => Promise<unknown>;
 
 /** For each interface, a write that sets a new key to 1, and a read of that key. */
 const interfaces = {
   keptStore: [
-    (_, key) => keptStore.increment(key, { timeout }),
-    async (_, key) => (await keptStore.get(key, { timeout }))?.value,
+    (_, key) => raw(keptStore, 'POST', `increment/${key}`),
+    async (_, key) => (await raw(keptStore, 'GET', `kv/${key}`))?.value,
   ],
   client: [({ db }, key) => db.increment(key), async ({ db }, key) => (await db.get(key))?.text()],
   once: [
@@ -104,8 +114,7 @@ export async function flag({ db }: Caller, prefix: string) {
   return (await quorateProvider(db, { prefix, timeout }).resolveNumberEvaluation('flag')).value;
 }
 
-export const getFrom = (_: Caller, tenant: string) =>
-  openStore(env, tenant, { create: false }).get('key');
+export const getFrom = (_: Caller, tenant: string) => raw(openStore(env, tenant), 'GET', 'kv/key');
 
 const keptClients: Record<string, Client> = {};
 
@@ -135,7 +144,7 @@ export function whileStarting({ ctx, db }: Caller, [key, isKept]: [string, boole
 /** Moves a job to the object's storage, but is reset after some microtasks, before that is committed. */
 export async function takeJob({ ctx }: Caller, [key, microtasks]: [string, number]) {
   (ctx as DurableObjectState).storage.kv.put('job', key);
-  void keptStore.delete(key);
+  void raw(keptStore, 'DELETE', `kv/${key}`);
   for (let waited = 0; waited < microtasks; waited++) await undefined;
   reset();
 }
@@ -193,6 +202,6 @@ function holdBatch(): void {
 
 /** Increments a key of a tenant that may not exist yet. Returns the new value. */
 export const countIn = (_: Caller, tenant: string) =>
-  openStore(env, tenant, { create: true })
-    .increment('count', { timeout })
-    .then(({ value }) => value);
+  raw(openStore(env, tenant, { create: true }), 'POST', 'increment/count').then(
+    (counter) => counter?.value,
+  );

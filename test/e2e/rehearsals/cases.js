@@ -56,7 +56,7 @@ it('a refused call has no effect, and the outage can be ended', async () => {
   await expect(db.increment('refused')).rejects.toMatchObject(refused);
   const end = refuseNextCalls(Infinity);
   for (let call = 0; call < 20; call++) await expect(db.get('a')).rejects.toMatchObject(refused);
-  expect(await openStore(env).get('refused')).toBeNull();
+  expect((await openStore(env).fetch('http://quorate/v1/kv/refused')).status).toBe(404);
   end();
   expect(await db.get('refused')).toBeNull();
 });
@@ -93,7 +93,7 @@ it('both leaders return after their test', async () => {
 it('a procedure at the leader meets all three faults, and is a write only if it commits', async () => {
   loseNextResponse();
   expect(await spend(db)).toBe(0);
-  await openStore(env).put('credits', '3');
+  await openStore(env).fetch('http://quorate/v1/kv/credits', { method: 'PUT', body: '3' });
   await expect(spend(db)).rejects.toMatchObject(unknown);
   refuseNextCalls();
   await expect(spend(db)).rejects.toMatchObject(refused);

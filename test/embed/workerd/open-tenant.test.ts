@@ -1,24 +1,25 @@
-/** The defaults of `openTenant` (src/embed/open-tenant.ts). test/client has the strict client's own tests. */
+/** The defaults of `openTenant` (src/embed/open-tenant.ts). test/client has the client's own tests. */
 import { env } from 'cloudflare:workers';
 import { describe, expect, it } from 'vitest';
 import { connectAdmin } from '../../../client/entries/admin.ts';
 import { Conflict } from '../../../client/index.ts';
 import { openStore, openTenant, type TenantOptions } from '../../../src/worker.ts';
 
-const { tenants } = connectAdmin(openStore(env), { strict: true });
+const { tenants } = connectAdmin(openStore(env));
 
 it('creates no tenant unless create is true, and never takes a missing name for default', async () => {
   for (const name of [undefined, null, '', 'visitor', 'Not valid', { id: undefined }])
-    for (const options of [{}, { create: 'false' }])
+    for (const options of [{}, { create: false }])
       await expect(
         openTenant(env, name as never, options as never).put('stray', 1),
       ).rejects.toMatchObject({ code: 'tenant-not-found' });
   expect(() => openTenant(env, undefined as never, { create: true })).toThrow(TypeError);
+  expect(() => openTenant(env, 'visitor', { create: 'false' as never })).toThrow('"create"');
   expect(await tenants.get('visitor')).toBeNull();
   expect(await openTenant(env, 'default').get('stray')).toBeNull();
 });
 
-it('returns a strict client, by name or by ID', async () => {
+it('returns a client, by name or by ID', async () => {
   await openTenant(env, 'open-new', { create: true }).put('seat', 'ann');
   const { id } = await tenants.create('open-shop');
   await openTenant(env, 'open-shop').put('seat', 'ann');
@@ -37,67 +38,19 @@ it('makes once the default unless that is turned off', async () => {
   const settingsOf = (options?: TenantOptions) =>
     Reflect.get(openTenant(env, 'default', options), 'calls').settings;
   for (const options of [undefined, { once: undefined }])
-    expect(settingsOf(options)).toMatchObject({ once: true, strict: true });
+    expect(settingsOf(options)).toMatchObject({ once: true });
   for (const options of [{ once: false }, new Cheap()])
-    expect(settingsOf(options)).toMatchObject({ once: false, strict: true });
+    expect(settingsOf(options)).toMatchObject({ once: false });
 });
 
-it.each([
-  { token: 'a' },
-  { token: undefined },
-  { tenant: 'a' },
-  { strict: false },
-  { crate: true },
-])('refuses the option %o', (options) => {
-  const message = `openTenant() has no option "${Object.keys(options)}"`;
-  for (const given of [options, Object.create(options)])
-    expect(() => openTenant(env, 'default', given)).toThrow(message);
-});
-
-it("a transaction's toJSON decides what the store sends", async () => {
-  const jsonAs = (json: object) => Object.create({ toJSON: () => json });
-  const put = jsonAs({ type: 'put', key: 'built', value: '1' });
-  await openStore(env).txn(
-    jsonAs({ else: [put], compare: [{ key: 'built', target: 'version', value: 1 }] }),
-  );
-  expect(await openStore(env).get('built')).toMatchObject({ value: '1' });
-});
-
-it("the store's methods apply inherited options", async () => {
-  const store = openStore(env);
-  const inherited = (fields: object) => Object.create({ ...fields, description: 'not an option' });
-  const { revision } = await store.put('inherited', '1');
-  const conflict = { code: 'precondition-failed' };
-  await expect(store.put('inherited', '2', inherited({ if_match: 1 }))).rejects.toMatchObject(
-    conflict,
-  );
-  await expect(store.delete('inherited', inherited({ if_match: 1 }))).rejects.toMatchObject(
-    conflict,
-  );
-  for (let sent = 0; sent < 2; sent++)
-    await store.increment('inherited', inherited({ idempotency_key: 'a', by: 2 }));
-  const compare = [{ key: 'inherited', target: 'version', value: 0 }];
-  const unrelated = inherited({ op: 'mine', by: 'ann', ttl: 60, max: 3 });
-  const then = [Object.assign(unrelated, { type: 'delete', key: 'inherited' })];
-  expect(await store.txn(inherited({ compare, then }))).toMatchObject({ succeeded: false });
-  expect(await store.get('inherited', inherited({ revision }))).toMatchObject({ value: '1' });
-  expect(await store.list(inherited({ prefix: 'inherited' }))).toMatchObject({
-    items: [{ value: '3' }],
-  });
-  then[0] = Object.assign(inherited({ max: 3 }), { type: 'increment', key: 'inherited' });
-  expect(await store.txn({ then })).toMatchObject({ results: [{ exceeded: true }] });
-});
-
-it("a step of the store's transaction inherits all its bounds", async () => {
-  const store = openStore(env, 'open-bounds', { create: true });
-  for (const key of ['a', 'b/1', 'c']) await store.put(key, '1');
-  const remove = (bounds: object) => {
-    const then = [Object.assign(Object.create(bounds), { type: 'delete' })];
-    return store.txn({ then });
-  };
-  await expect(remove({ prefix: 'b/', end: 'b0' })).rejects.toMatchObject({ status: 400 });
-  expect(await remove({ start: 'b/', end: 'b0' })).toMatchObject({ results: [{ deleted: 1 }] });
-});
+it.each([{ token: 'a' }, { token: undefined }, { tenant: 'a' }, { crate: true }])(
+  'refuses the option %o',
+  (options) => {
+    const message = `openTenant() has no option "${Object.keys(options)}"`;
+    for (const given of [options, Object.create(options)])
+      expect(() => openTenant(env, 'default', given)).toThrow(message);
+  },
+);
 
 describe('the option user', () => {
   const as = (user?: string, batch = false) =>

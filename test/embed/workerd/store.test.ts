@@ -1,84 +1,13 @@
-/** The key-value API for a Worker that embeds Quorate (src/embed/open-store.ts). */
+/** The binding for a Worker that embeds Quorate (src/embed/open-store.ts). */
 
 import { env } from 'cloudflare:workers';
-import type * as v from 'valibot';
-import { beforeEach, expect, expectTypeOf, it, vi } from 'vitest';
+import { expect, it } from 'vitest';
 import { connectAdmin } from '../../../client/entries/admin.ts';
 import { connect } from '../../../client/index.ts';
-import type { responseSchemas } from '../../../src/common/responses/v1.ts';
-import type { txnSchema } from '../../../src/router/rest/keys/txn-schema.ts';
-import service, {
-  type Counter,
-  type Deleted,
-  type IncrementOperation,
-  type IncrementResult,
-  type Item,
-  type Operation,
-  openStore,
-  type Page,
-  type Put,
-  type Result,
-  type Store,
-  StoreError,
-  serviceAt,
-  type Txn,
-  type TxnAnswer,
-  tenantServiceAt,
-} from '../../../src/worker.ts';
+import service, { openStore, serviceAt, tenantServiceAt } from '../../../src/worker.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 
-type RestResponse<Name extends keyof typeof responseSchemas> = v.InferOutput<
-  (typeof responseSchemas)[Name]
->;
-
-let store: Store;
-let tenants = 0;
-beforeEach(() => {
-  store = openStore(env, `store-${++tenants}`);
-});
-
-it('a key that was written is read, listed and deleted', async () => {
-  const { revision } = await store.put('a/1', 'eins', { ttl: '60s' });
-  await store.put('b', 'zwei');
-  const item = await store.get('a/1');
-  expect(item).toMatchObject({ key: 'a/1', value: 'eins', mod_revision: revision });
-  expect(item?.lease).not.toBeNull();
-  const { items } = await store.list({ prefix: 'a/', keys_only: true });
-  expect(items.map(({ key, value }) => [key, value])).toEqual([['a/1', undefined]]);
-  expect(await store.delete('a/1', { prev: true })).toMatchObject({ prev: { value: 'eins' } });
-  expect(await store.get('a/1')).toBeNull();
-});
-
-it('keys and values are any bytes', async () => {
-  for (const key of ['..', 'größe?&=+ %', new Uint8Array([0, 255])]) {
-    await store.put(key, new Uint8Array([255, 0]));
-    expect(await store.get(key)).toMatchObject({ value: '/wA=', encoding: 'base64' });
-  }
-  await expect(store.put('\ud800', '')).rejects.toThrow(TypeError);
-});
-
-it('a failed condition throws an error with its code', async () => {
-  const { revision } = await store.put('key', 'one', { if_none_match: '*' });
-  await store.put('key', 'two', { if_match: revision });
-  const late = await store.put('key', 'three', { if_match: revision }).catch((error) => error);
-  expect(late).toBeInstanceOf(StoreError);
-  expect(late).toMatchObject({ code: 'precondition-failed', status: 412, outcome: 'not-applied' });
-  expect(await store.get('key')).toMatchObject({ value: 'two' });
-});
-
-it('a transaction is one revision', async () => {
-  const response = await store.txn({
-    compare: [{ key: 'a', target: 'version', value: 0 }],
-    // biome-ignore lint/suspicious/noThenProperty: the name in the API
-    then: [
-      { type: 'put', key: 'a', value: '1' },
-      { type: 'put', key: 'b', value: '2' },
-    ],
-  });
-  expect(response.succeeded).toBe(true);
-  const { items } = await store.list({ prefix: '' });
-  expect(items.map((item) => item.mod_revision)).toEqual([response.revision, response.revision]);
-});
+const create = { create: true };
 
 const closed = { ...env, OPEN_DEFAULT: 'false', OPEN_TENANTS: 'false', API_TOKEN: 'sesame' };
 
@@ -90,7 +19,7 @@ async function send(method: string, path: string, body?: string): Promise<Respon
 it('finds the tenant that HTTP finds, also one with the name of a deleted one', {
   tags: 'long',
 }, async () => {
-  const acme = openStore(closed, 'acme');
+  const acme = connect(openStore(closed, 'acme'));
   for (const value of ['first', 'second']) {
     expect((await send('PUT', '/admin/tenants/acme')).status).toBe(201);
     expect((await send('PUT', '/t/acme/v1/kv/plan', value)).status).toBe(201);
@@ -106,23 +35,25 @@ it('finds the tenant that HTTP finds, also one with the name of a deleted one', 
 
 it('creates a tenant for a new name, which HTTP finds too', { tags: 'long' }, async () => {
   const puts = ['a', 'b', 'c'].map((key) =>
-    openStore(closed, 'made-here', { create: true }).put(key, key),
+    connect(openStore(closed, 'made-here', { create: true })).put(key, key),
   );
   await Promise.all(puts);
   expect(await (await send('GET', '/t/made-here/v1/kv/c')).text()).toBe('c');
 });
 
 it('keeps what it wrote before the registry knew the tenant', async () => {
-  await openStore(env, 'earlier').put('key', 'value');
+  await connect(openStore(env, 'earlier', create)).put('key', 'value');
   beginIsolate();
-  expect(await openStore(closed, 'earlier').get('key')).toMatchObject({ value: 'value' });
+  expect(await connect(openStore(closed, 'earlier', create)).get('key')).toMatchObject({
+    value: 'value',
+  });
   expect(await (await send('GET', '/t/earlier/v1/kv/key')).text()).toBe('value');
 });
 
 it('needs no token, even if external requests do', async () => {
-  await openStore(closed, 'closed', { create: true }).put('key', 'value');
-  expect(await openStore(closed, 'closed').get('key')).toMatchObject({ value: 'value' });
-  expect(() => openStore(env, 'No Name')).toThrow('invalid tenant name');
+  await connect(openStore(closed, 'closed', { create: true })).put('key', 'value');
+  expect(await connect(openStore(closed, 'closed')).get('key')).toMatchObject({ value: 'value' });
+  expect(() => openStore(env, 'No Name', create)).toThrow('invalid tenant name');
 });
 
 it('is a binding for the client library, with its locks, leases and watches', {
@@ -141,18 +72,19 @@ it('is a binding for the client library, with its locks, leases and watches', {
 });
 
 it.each(['true', 'false'])(
-  'creates no tenant with create: false, when OPEN_TENANTS is %s',
+  'creates no tenant without create: true, when OPEN_TENANTS is %s',
   async (OPEN_TENANTS) => {
-    const open = (name: string) => openStore({ ...env, OPEN_TENANTS }, name, { create: false });
+    const open = (name: string) => openStore({ ...env, OPEN_TENANTS }, name);
     const name = `visitor-${OPEN_TENANTS}`;
     const missing = { code: 'tenant-not-found', outcome: 'not-applied' };
+    await expect(connect(open(name)).get('key')).rejects.toThrow('create: true');
     for (const given of [name, 'No Name', '_system', '']) {
-      await expect(open(given).put('key', 'value')).rejects.toMatchObject(missing);
+      await expect(connect(open(given)).put('key', 'value')).rejects.toMatchObject(missing);
       await expect(connect(open(given)).get('key')).rejects.toMatchObject(missing);
     }
     // This would fail if the name had data or a record.
     await connectAdmin(open(name)).tenants.create(name, { size: 1 });
-    expect(await open(name).put('key', 'value')).toMatchObject({ created: true });
+    expect(await connect(open(name)).put('key', 'value')).toMatchObject({ created: true });
   },
 );
 
@@ -181,14 +113,14 @@ it('manages tenants and issues tokens without API_TOKEN', { tags: 'long' }, asyn
 });
 
 it('reaches only its own tenant through fetch, to which a Worker may forward requests', async () => {
-  const own = openStore(closed, 'bound');
+  const own = openStore(closed, 'bound', create);
   for (const path of ['/admin/tenants', '/t/default/v1/tokens'])
     expect((await own.fetch(`http://quorate${path}`)).status).toBe(404);
   await expect(connectAdmin({ ...own }).tenants.get('bound')).rejects.toThrow();
 });
 
 it('shares cached flags between the stores of one tenant only', async () => {
-  const open = (name: string) => connect(openStore(env, name));
+  const open = (name: string) => connect(openStore(env, name, create));
   const flagOf = async (name: string) =>
     (await open(name).config('flags/', { maxAge: '1h' })).get('beta');
   await open('cached').put('flags/beta', true);
@@ -198,18 +130,9 @@ it('shares cached flags between the stores of one tenant only', async () => {
   expect(await flagOf('uncached')).toBeUndefined();
 });
 
-it('has the request and response types of /v1 (tsc checks this)', () => {
-  expectTypeOf<RestResponse<'item'>>().toExtend<Item>();
-  expectTypeOf<RestResponse<'put'>>().toExtend<Put>();
-  expectTypeOf<RestResponse<'counter'>>().toExtend<Counter>();
-  expectTypeOf<RestResponse<'deleted'>>().toExtend<Deleted>();
-  expectTypeOf<Extract<RestResponse<'page'>, { items: unknown; count: number }>>().toExtend<Page>();
-  expectTypeOf<RestResponse<'txn'>>().toExtend<TxnAnswer<Result | IncrementResult>>();
-  expectTypeOf<Txn<Operation | IncrementOperation>>().toExtend<v.InferInput<typeof txnSchema>>();
-});
-
 it('a tenant service reaches only the tenant that the application chose', async () => {
-  for (const name of ['alice', 'bob']) await openStore(env, name).put('card', name);
+  for (const name of ['alice', 'bob'])
+    await connect(openStore(env, name, create)).put('card', name);
   const api = tenantServiceAt('/kv');
   const closed = { ...env, API_TOKEN: 'sesame', OPEN_DEFAULT: 'false', TENANT_HOST: 'app.test' };
   const send = (path: string, init?: RequestInit) =>
@@ -243,7 +166,7 @@ it('a client with a grant watches across its lifetime, until the application ref
   const changes = page.watch({ key: 'credits', from: 1 });
   const first = changes.next();
   await expect.poll(() => watches).toBeGreaterThan(1);
-  const { revision } = await openStore(env, { id }).put('credits', '1');
+  const { revision } = await connect(openStore(env, { id })).put('credits', '1');
   expect((await first).value).toMatchObject({ revision });
   isSignedIn = false;
   await expect(changes.next()).rejects.toMatchObject({ status: 401 });
@@ -266,7 +189,10 @@ it('a ticket from the store is signed with API_TOKEN, and never with a public ke
   const statusWith = async (API_TOKEN: string, atService = API_TOKEN) => {
     const closed = { ...env, API_TOKEN, OPEN_DEFAULT: 'false' };
     const init = { method: 'POST', body: '{"scope":"watch"}' };
-    const issued = await openStore(closed, 'tickets').fetch('http://quorate/v1/tickets', init);
+    const issued = await openStore(closed, 'tickets', create).fetch(
+      'http://quorate/v1/tickets',
+      init,
+    );
     const { ticket } = await issued.json<{ ticket: string }>();
     const url = `http://app/kv/t/tickets/v1/watch?prefix=a&ticket=${ticket}`;
     const request = new Request(url, { headers: { accept: 'text/event-stream' } });
@@ -276,14 +202,6 @@ it('a ticket from the store is signed with API_TOKEN, and never with a public ke
   };
   expect(await statusWith('sesame')).toBe(200);
   expect([await statusWith('sesame', 'other'), await statusWith('')]).toEqual([401, 401]);
-});
-
-it('warns when it creates a tenant only because that is the default', async () => {
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  await openStore(closed, 'chosen', { create: true }).put('a', '1');
-  for (const name of ['chosen', 'visitor']) await openStore(closed, name).put('a', '2');
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('creating the tenant visitor')]]);
-  warn.mockRestore();
 });
 
 it('our own overrides win over the prefixed names, which win over those of the application', async () => {
@@ -305,7 +223,7 @@ it('our own overrides win over the prefixed names, which win over those of the a
     scope: 'operator',
     warnings: [expect.stringContaining('QUORATE_REPLACE_AFTER=soon is invalid')],
   });
-  const unknown = openStore(app, 'prefixed-unknown', { create: false });
+  const unknown = connect(openStore(app, 'prefixed-unknown'));
   await expect(unknown.put('a', '1')).rejects.toMatchObject({ code: 'tenant-not-found' });
   await connectAdmin(openStore(app)).tenants.create('prefixed', { size: 1, regions: ['apac'] });
   const overview = new Request('http://app/v1/overview');
@@ -320,7 +238,7 @@ it('a change to env applies to the next call', async () => {
       .status;
   const consoleStatus = async () =>
     (await tenantServiceAt('').fetch('default', new Request('http://app/console/'), app)).status;
-  const put = () => openStore(app).put('changed', 'x'.repeat(100));
+  const put = () => connect(openStore(app)).put('changed', 'x'.repeat(100));
   expect([await status('/v1/me', ''), await consoleStatus()]).toEqual([200, 200]);
   await put();
   Object.assign(app, { OPEN_DEFAULT: 'false', API_TOKEN: 'first' });
@@ -339,23 +257,25 @@ it('an API_TOKEN that is not a string still keeps anonymous callers from registe
   expect(await post('/t/registered/v1/restore', 'x')).toMatchObject({ code: 'tenant-exists' });
 });
 
-/** Returns the warnings that `work` logs. */
-async function warningsOf(work: () => unknown): Promise<string> {
-  beginIsolate();
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  await work();
-  const logged = warn.mock.calls.join('\n');
-  warn.mockRestore();
-  return logged;
-}
-
-it('warns of a token that it will not check', async () => {
+it('refuses a token, which it cannot check', async () => {
   const own = openStore(env);
-  expect(await warningsOf(() => connect(own).get('a'))).toBe('');
   const token = 'leftover';
-  expect(await warningsOf(() => connect(own, { token }).get('a'))).toContain('serviceAt');
-  const admin = connectAdmin(own, { token });
-  expect(await warningsOf(() => admin.tenants.get('a'))).toContain('serviceAt');
+  const refusal = { status: 400, message: expect.stringContaining('serviceAt') };
+  await expect(connect(own, { token }).put('unchecked', 1)).rejects.toMatchObject(refusal);
+  await expect(connectAdmin(own, { token }).tenants.get('a')).rejects.toMatchObject(refusal);
+  const init = { method: 'PUT', body: '1', headers: { authorization: `Bearer ${token}` } };
+  expect((await own.fetch('http://quorate/v1/kv/unchecked', init)).status).toBe(400);
+  expect(await connect(own).get('unchecked')).toBeNull();
+});
+
+it('has only fetch, and refuses options that it would ignore', () => {
+  expect(Object.keys(openStore(env))).toEqual(['fetch']);
+  for (const options of [{ creat: true }, { create: 'false' }, false])
+    expect(() => openStore(env, 'a', options as never)).toThrow('openStore() ');
+});
+
+it.each([0, null, 'read'])('the grant %j is refused', (grant) => {
+  expect(() => tenantServiceAt('/a', grant as never)).toThrow('invalid grant');
 });
 
 it('opens a store by its ID, which stays with its customer', async () => {
@@ -363,12 +283,12 @@ it('opens a store by its ID, which stays with its customer', async () => {
   const { id } = await tenants.create('by-id');
   const db = connect(openStore(env, { id }));
   await Promise.all([db.put('a', 1), db.put('b', 2)]);
-  expect((await openStore(env, 'by-id').get('b'))?.value).toBe('2');
+  expect((await connect(openStore(env, 'by-id')).get('b'))?.value).toBe('2');
   expect(await db.withLock('job', () => db.me())).toMatchObject({ tenant: 'by-id' });
   await tenants.delete('by-id');
   const next = await tenants.create('by-id');
   await expect(db.get('a')).rejects.toMatchObject({ code: 'tenant-not-found' });
-  expect(await openStore(env, next).get('a')).toBeNull();
+  expect(await connect(openStore(env, next)).get('a')).toBeNull();
   const cacheKeys = [id, { id }].map(
     (given) => Reflect.get(openStore(env, given, { create: false }), 'cacheKey')[1],
   );
@@ -379,15 +299,19 @@ it.each([undefined, null, '', 'No ID', '_system', 'unused'])(
   'the ID %j opens nothing',
   async (id) => {
     const refused = { code: 'tenant-not-found', outcome: 'not-applied' };
-    await expect(openStore(env, { id } as never).put('a', '')).rejects.toMatchObject(refused);
+    await expect(connect(openStore(env, { id } as never)).put('a', '')).rejects.toMatchObject(
+      refused,
+    );
   },
 );
 
 it.each([1042, 1042n, { toString: () => '1042' }])('the ID %o is a name', async (given) => {
   await connectAdmin(openStore(env)).tenants.create('1042');
-  await openStore(env, '1042').put('plan', 'gold');
-  for (const create of [false, true])
-    expect((await openStore(env, given as never, { create }).get('plan'))?.value).toBe('gold');
+  await connect(openStore(env, '1042')).put('plan', 'gold');
+  for (const options of [{}, create])
+    expect((await connect(openStore(env, given as never, options)).get('plan'))?.value).toBe(
+      'gold',
+    );
 });
 
 it.each([undefined, null, Number.NaN, 2 ** 53, ['default']])(
@@ -395,62 +319,13 @@ it.each([undefined, null, Number.NaN, 2 ** 53, ['default']])(
   async (given) => {
     const name = given as never;
     const notFound = { code: 'tenant-not-found' };
-    await expect(openStore(env, name, { create: false }).get('a')).rejects.toMatchObject(notFound);
-    const db = connect(openStore(env, name, { create: false }));
-    await expect(db.put('a', 1)).rejects.toMatchObject(notFound);
-    if (given !== undefined) expect(() => openStore(env, name)).toThrow('invalid tenant name');
-    else expect(await connect(openStore(env, name)).me()).toMatchObject({ tenant: 'default' });
+    for (const store of [openStore(env, name), openStore(env, name, { create: false })])
+      await expect(connect(store).put('a', 1)).rejects.toMatchObject(notFound);
+    expect(() => openStore(env, name, create)).toThrow('invalid tenant name');
   },
 );
-
-it('no argument is dropped silently, or stored as [object Object]', async () => {
-  const stored = async (value: unknown) => {
-    await store.put('a', value as never);
-    return (await store.get('a'))?.value;
-  };
-  expect(await warningsOf(async () => expect(await stored({ a: 1 })).toBe('{"a":1}'))).toContain(
-    'JSON.stringify',
-  );
-  expect(await warningsOf(() => stored(undefined))).toContain('a string or bytes');
-  expect(await warningsOf(async () => expect(await stored(5)).toBe('5'))).toBe('');
-  await expect(stored(new Map())).rejects.toThrow('not a Map');
-  await expect(store.get({} as never)).rejects.toThrow('a key must be');
-  await expect(store.list({ prefix: {} as never })).rejects.toThrow('the option prefix');
-  await expect(store.put('a', '', { idempotency_key: {} as never })).rejects.toThrow('the option');
-  expect(await warningsOf(() => store.increment('n', -5 as never))).toContain(
-    'increment() ignores the Number',
-  );
-  expect(await warningsOf(() => store.put('a', '', 60 as never))).toContain('put() ignores');
-  expect(await warningsOf(() => openStore(env, 'a', { creat: false } as never))).toContain(
-    '"creat"',
-  );
-  expect(await warningsOf(() => openStore(env, 'a', false as never))).toContain('the Boolean');
-});
 
 it('explains how to choose the tenant of an embedded client', async () => {
   const db = connect(openStore(env), { tenant: 'acme' });
   await expect(db.get('a')).rejects.toThrow('openStore(env, tenant)');
-});
-
-it('accepts bytes as an idempotency key, as 0.6.0 does', async () => {
-  const options = { idempotency_key: crypto.getRandomValues(new Uint8Array(16)) as never };
-  await store.increment('bytes-once', options);
-  expect(await store.increment('bytes-once', options)).toMatchObject({ value: 1 });
-});
-
-it('takes the arguments of `map` for no grant, but refuses any other number', async () => {
-  const untyped = tenantServiceAt as (...args: unknown[]) => ReturnType<typeof tenantServiceAt>;
-  const [, second] = ['/a', '/b'].map(untyped);
-  expect((await second?.fetch('default', new Request('http://app/b/v1/me'), env))?.status).toBe(
-    200,
-  );
-  for (const grant of [0, null, 'read'])
-    expect(() => untyped('/a', grant)).toThrow('invalid grant');
-});
-
-it('rejects an increment by NaN, which JSON would turn into the default', async () => {
-  const increment = openStore(env, 'not-a-number', { create: true }).increment('n', {
-    by: Number.NaN,
-  });
-  await expect(increment).rejects.toMatchObject({ code: 'bad-request' });
 });

@@ -1,6 +1,7 @@
 /** Reads the state that a program has left, and compares it with what the program was told. */
+
+import type { WireItem as Item } from '../../../client/item.ts';
 import { sleep } from '../../../src/common/runtime/clock.ts';
-import type { Item } from '../../../src/embed/open-store.ts';
 import type { Http } from './http.ts';
 
 /** A write changes `k`, deletes `gone`, creates `own`, or creates one lease or token. */

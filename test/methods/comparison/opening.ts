@@ -33,7 +33,7 @@ export function open(
   const mounted = (service: ReturnType<Worker['tenantServiceAt']>) =>
     at(`${origin}/kv`, (request, ctx) => service.fetch(name, request, env, ctx));
   const embedded = (tenant: string | TenantById) => {
-    const store = worker.openStore(env, tenant);
+    const store = worker.openStore(env, tenant, { create: typeof tenant === 'string' });
     const fetch = through(store.fetch as Fetch);
     return { service: Object.assign(store, { fetch }), base: origin, fetch };
   };

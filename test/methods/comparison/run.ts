@@ -104,7 +104,7 @@ async function prepare(scenario: Scenario, { worker, client, data }: Setup) {
     ...timeouts[scenario.timeout],
   };
   const connect = (more?: ConnectOptions) =>
-    library.connect(service, { ...options, tenant, ...more });
+    library.connect(service, { ...options, ...(tenant !== undefined && { tenant }), ...more });
   const [db, http] = [connect(), httpOf(fetch, base, nextToken)];
 
   const use = async (age: 'stale' | 'warm', viaRouter = http) => {

@@ -5,11 +5,11 @@ import { useMemo, useSyncExternalStore } from 'react';
 import { db } from '../lib/page-db';
 
 export function Visits({ initial }: { initial: LiveData }) {
-  const { subscribe, getSnapshot } = useMemo(
+  const { subscribe, getSnapshot, getServerSnapshot } = useMemo(
     () => db.live({ key: 'public/visits' }, { initial }),
     [initial],
   );
-  const { value, error } = useSyncExternalStore(subscribe, getSnapshot, getSnapshot);
+  const { value, error } = useSyncExternalStore(subscribe, getSnapshot, getServerSnapshot);
   return (
     <p>
       Visits: <output>{value ?? 0}</output>{' '}

@@ -10,7 +10,7 @@ const server = createTestHarness({
 after(() => server.close());
 const { origin } = (await server.listen()).url;
 // This client has a visitor's permissions.
-const db = connect(`${origin}/kv`, { strict: true });
+const db = connect(`${origin}/kv`);
 
 test('counts each visit in the store', async () => {
   const visit = () => fetch(`${origin}/api/visit`, { method: 'POST', headers: { origin } });

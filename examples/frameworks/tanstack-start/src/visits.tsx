@@ -3,11 +3,11 @@ import { useMemo, useSyncExternalStore } from 'react';
 import { db } from './page-db.ts';
 
 export function Visits({ initial }: { initial: LiveData }) {
-  const { subscribe, getSnapshot } = useMemo(
+  const { subscribe, getSnapshot, getServerSnapshot } = useMemo(
     () => db.live({ key: 'public/visits' }, { initial }),
     [initial],
   );
-  const { value, error } = useSyncExternalStore(subscribe, getSnapshot, getSnapshot);
+  const { value, error } = useSyncExternalStore(subscribe, getSnapshot, getServerSnapshot);
   return (
     <p>
       Visits: <output>{value ?? 0}</output>{' '}

@@ -1,6 +1,5 @@
 /** Programs without the client library, whose retries would hide a router's error. */
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
-import type { Store } from '../../../../src/embed/open-store.ts';
 import { largeValue } from '../past.ts';
 import type { Socket } from '../sockets.ts';
 import { group, nothing } from './tools.ts';
@@ -145,18 +144,4 @@ const others = group(
   },
 );
 
-const store = group(
-  { only: { ...only, opening: ['store', 'store-id'], fault: ['none'], rival: ['no'] } },
-  {
-    async store({ service, write, sized }) {
-      const store = service as unknown as Store;
-      await write(store.put('k', sized('1', largeValue)));
-      await store.delete('gone');
-      await store.increment('own');
-      await store.txn({ then: [{ type: 'put', key: 'c/d', value: '4' }] });
-      return [(await store.get('k'))?.version, (await store.list({ prefix: 'c/' })).count];
-    },
-  },
-);
-
-export const plainHttp = { ...rest, ...others, ...store };
+export const plainHttp = { ...rest, ...others };
