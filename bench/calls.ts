@@ -68,7 +68,7 @@ function callRow(
     name,
     calls: callsPerRound,
     quorate: (url) => {
-      const db = connect(url);
+      const db = connect(url, { once: false });
       return repeat((n) => quorate(db, n));
     },
     etcd: (url) => repeat((n) => v3(url, ...etcd(n))),

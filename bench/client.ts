@@ -34,7 +34,7 @@ async function costOf(works: readonly Work[]): Promise<Cost> {
 }
 
 await withServer({}, async ({ url }) => {
-  const db = connect(url);
+  const db = connect(url, { once: false });
   const pathOf = (key: string) => `${url}/v1/kv/${key}`;
   const bare: readonly Work[] = [
     async (key) => (await fetch(pathOf(key), { method: 'PUT', body: value })).json(),

@@ -39,7 +39,7 @@ function clientOf(
     const { body, headers } = init as { body: string; headers: Record<string, string> };
     return new Response(await send(body, headers));
   };
-  return connect({ fetch }, { timeout: '5m' });
+  return connect({ fetch }, { timeout: '5m', once: false });
 }
 
 type Part = Readonly<Record<'type' | 'key' | 'value' | 'start' | 'end' | 'revision', string>>;

@@ -28,7 +28,7 @@ export async function keepUnchanged(
   if (typeof body !== 'string') return body;
   const refuse = (path: Path) =>
     invalid(
-      `writing ${item.key} would change ${fieldName(path)}, because the schema omits or transforms stored data there; read and write the key without the schema`,
+      `writing ${item.key} would change ${fieldName(path)}, because the schema omits or transforms stored data there; write the schema's input for it, or read and write the key without the schema`,
     );
   const json = parse(body);
   const written = json === undefined ? body : json;

@@ -20,8 +20,8 @@ async function keepWriting(db: Client): Promise<void> {
   while (isWriting) {
     const [key, value] = [`orders/${acknowledged.size}`, crypto.randomUUID()];
     const sentMs = performance.now();
-    // With `once`, the client repeats a write whose response is lost, and it takes effect once.
-    await db.put(key, value, { once: true });
+    // The client repeats a write whose response is lost, and it takes effect once.
+    await db.put(key, value);
     acknowledged.set(key, value);
     longestWriteMs = Math.max(longestWriteMs, performance.now() - sentMs);
   }

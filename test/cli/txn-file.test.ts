@@ -30,6 +30,7 @@ test('a list that is null is treated as omitted', () => {
 test.each([
   ['[]', 'is not a transaction'],
   ['null', 'is not a transaction'],
+  ['{"compare": [{"key": "a", "target": "value", "op": ">", "value": 10}]}', 'compare as text'],
   ['{"then": {"type": "get"}}', 'is not a transaction'],
   ['{"compare": [{}], "compare": []}', 'contains compare twice'],
   ['{"then": [{}, {"key": "a", "key": "b"}]}', 'contains then[1].key twice'],

@@ -65,11 +65,11 @@ describe.each(transports)('on %s, a store', (transport) => {
       }),
   );
 
-  test('replaces initial data from before the tenant was emptied, despite its higher revision', () =>
-    onTransport(transport, async ({ db, direct, sleep, empty }) => {
+  test('replaces initial data from before the tenant was deleted, despite its higher revision', () =>
+    onTransport(transport, async ({ db, direct, sleep, api }) => {
       for (const value of [1, 2, 3]) await direct.put('a', value);
       const initial = await direct.live({ key: 'a' }).load();
-      await empty();
+      await api('DELETE', '/admin/tenants/default');
       await direct.put('a', 'new');
       const { now } = observe(db.live({ key: 'a' }, { initial }));
       await sleep(500);

@@ -168,6 +168,21 @@ test("a server's data passes as JSON, and a page without a connection renders it
     expect(snapshot).toMatchObject({ status: 'loading', revision: initial.revision });
   }));
 
+test('the server snapshot stays that of `initial`, although another store has newer data', () =>
+  onSite(async ({ db, direct, sleep }) => {
+    await direct.put('a', 1);
+    const initial = await direct.live({ key: 'a' }).load();
+    observe(db.live({ key: 'a' }, { initial }));
+    await direct.put('a', 2);
+    await sleep(500);
+    const late = db.live({ key: 'a' }, { initial });
+    const first = late.getServerSnapshot();
+    expect([first.value, late.getSnapshot().value]).toEqual(['1', '2']);
+    observe(late);
+    await sleep(500);
+    expect(late.getServerSnapshot()).toBe(first);
+  }));
+
 test('initial data of other keys, or of another shape, is ignored with a warning', () =>
   onSite(async ({ db, direct }) => {
     const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});

@@ -39,7 +39,7 @@ const reads: Calls = {
   get: [(db) => db.get('a'), item],
   list: [(db) => db.list({ prefix: '' }), json({ items: [], revision: 7, next_cursor: null })],
   txn: [(db) => db.txn({ compare }), committed],
-  leader: [(db) => db.elect('e', '').leader(), json({ held: false })],
+  leader: [(db) => db.elect('locks/e', '').leader(), json({ held: false })],
   renew: [(db) => db.heldLock(handle).renew(), json({ ...handle, expires_in: 30 })],
 };
 const plainWrites: Calls = {
@@ -108,6 +108,17 @@ describe.each(failures)('after $name,', ({ respond, code, isTransient, mayBeAppl
     if (mayBeApplied) expect([result, hosts]).toMatchObject([{ outcome }, [0]]);
     else expect(result).not.toMatchObject({ outcome: 'unknown' });
   });
+});
+
+test("after a gateway's 429, a write is resent with its first token and key", async () => {
+  const tokens = ['first', 'second'];
+  const { db, sent } = fakeService([page(429), counted], { token: () => tokens.shift() });
+  expect(await endOf(db.increment('a'))).toBe('success');
+  const [first, second] = sent.map(({ headers }) =>
+    ['authorization', 'idempotency-key'].map((name) => headers.get(name)),
+  );
+  expect(first).toEqual(['Bearer first', expect.any(String)]);
+  expect(second).toEqual(first);
 });
 
 /** Failures are remembered by URL, so each mock cluster has new host names. */

@@ -48,6 +48,37 @@ describe.each(['a stream', "a page's socket"])('a watch on %s', (kind) => {
       ]);
     }));
 
+  test("reports its client's next write, however long it takes to connect", () =>
+    watching(async ({ db, direct, fail, sleep }) => {
+      await direct.put('earlier', 1);
+      fail(/\/v1\/(watch|tickets)/, (_, forward) => sleep(500).then(forward));
+      const watch = follow(db.watch(all));
+      await db.put('a', 1);
+      await db.put('b', 1);
+      await sleep(3_000);
+      expect(watch.error ?? watch.keys).toEqual(['a', 'b']);
+    }));
+
+  test('loses the rights of the previous user within seconds', () =>
+    watching(async (site) => {
+      const { client, direct, sleep } = site;
+      const ann = await newToken(site, { prefixes: ['ann/', 'all/'] });
+      const bob = await newToken(site, { prefixes: ['all/'] });
+      let { token } = ann;
+      const db = client({ token: () => token });
+      const watches = ['ann/', 'all/'].map((prefix) => follow(db.watch({ prefix })));
+      await sleep(1_000);
+      await direct.put('ann/before', 1);
+      ({ token } = bob);
+      await sleep(6_000);
+      for (const key of ['ann/after', 'all/after']) await direct.put(key, 1);
+      await sleep(1_000);
+      expect(watches).toMatchObject([
+        { keys: ['ann/before'], error: 'permission-denied' },
+        { keys: ['all/after'], error: null },
+      ]);
+    }));
+
   test('selects keys and events, and reports previous values on request', () =>
     watching(async (site) => {
       const { db, direct } = site;

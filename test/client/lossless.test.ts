@@ -1,0 +1,270 @@
+// biome-ignore-all lint/suspicious/noExplicitAny: these are the values of JavaScript programs
+/** A write keeps all of a value's content, or fails and names the field that it would lose. */
+import fc from 'fast-check';
+import * as v from 'valibot';
+import { describe, expect, test } from 'vitest';
+import type { Client } from '../../client/index.ts';
+import { toJson } from '../../client/procedure/json.ts';
+import { inProcess } from './in-process.ts';
+
+type Options = { schema?: any };
+
+/** Each one stores a value under a new key, and returns what a later read gets. */
+const roundTrips: Record<string, (db: Client, key: string, value: any, options: Options) => any> = {
+  async put(db, key, value, options) {
+    await db.put(key, value, options);
+    return read(db, key, options);
+  },
+  async update(db, key, value, options) {
+    await db.update(key, () => value, options as object);
+    return read(db, key, options);
+  },
+  async transaction(db, key, value, options) {
+    await db.transaction((tx) => tx.put(key, value, options as object));
+    return read(db, key, options);
+  },
+  async remember(db, key, value, options) {
+    await db.remember(key, () => value, options as object);
+    return db.remember(key, () => expect.unreachable('the work runs once'), options as object);
+  },
+};
+
+async function read(db: Client, key: string, options: Options): Promise<unknown> {
+  const item = await db.get(key, options as object);
+  return options.schema ? item?.value : item?.json();
+}
+
+class Basket {
+  readonly #lines = ['tea'];
+  get lines() {
+    return this.#lines;
+  }
+}
+class OwnedBasket extends Basket {
+  owner = 'ann';
+}
+class Tags extends Set {
+  owner = 'ann';
+}
+class Point {
+  x = 1;
+  get double() {
+    return 2 * this.x;
+  }
+}
+class Money {
+  readonly #cents = 5;
+  toJSON() {
+    return { cents: this.#cents };
+  }
+}
+
+/** A value, what a read without a schema returns for it, and a schema that restores it. */
+interface Sample {
+  readonly value: unknown;
+  readonly json: unknown;
+  readonly schema: v.GenericSchema;
+  /** What a read with the schema returns. */
+  readonly typed: unknown;
+}
+
+const plain = (value: unknown, schema: v.GenericSchema, json = value): Sample => ({
+  value,
+  json,
+  schema,
+  typed: json,
+});
+
+const leaves = fc.oneof(
+  fc.string({ unit: 'grapheme', maxLength: 6 }).map((text) => plain(text, v.string())),
+  fc.constantFrom('12', 'null', '9007199254740993').map((text) => plain(text, v.string())),
+  fc
+    .oneof(fc.double({ noNaN: true, noDefaultInfinity: true }), fc.maxSafeInteger())
+    .map((number) => plain(number + 0, v.number())),
+  fc.constantFrom(2 ** 53, 2 ** 63, 1e20, 1e21).map((number) => plain(number, v.number())),
+  fc.boolean().map((flag) => plain(flag, v.boolean())),
+  fc.constant(plain(null, v.null())),
+  fc.constant(plain(new Point(), v.object({ x: v.number() }), { x: 1 })),
+  fc.constant(plain(new Money(), v.any(), { cents: 5 })),
+  fc
+    .date({ min: new Date(0), max: new Date('2100-01-01'), noInvalidDate: true })
+    .map((value): Sample => ({ value, json: value.toJSON(), schema: v.date(), typed: value })),
+);
+
+function recordOf(samples: Record<string, Sample>): Sample {
+  const each = (part: keyof Sample): any =>
+    Object.fromEntries(Object.entries(samples).map(([name, sample]) => [name, sample[part]]));
+  const schema = v.object(each('schema'));
+  return { value: each('value'), json: each('json'), schema, typed: each('typed') };
+}
+
+function tupleOf(samples: Sample[]): Sample {
+  const each = (part: keyof Sample): any => samples.map((sample) => sample[part]);
+  const schema = v.tuple(each('schema'));
+  return { value: each('value'), json: each('json'), schema, typed: each('typed') };
+}
+
+const names = fc.constantFrom('a', 'b', 'id', 'größe');
+const { record: documents } = fc.letrec<Record<'part' | 'record', Sample>>((tie) => ({
+  part: fc.oneof(
+    { maxDepth: 3 },
+    leaves,
+    tie('record'),
+    fc.array(tie('part'), { maxLength: 3 }).map(tupleOf),
+  ),
+  record: fc.dictionary(names, tie('part'), { maxKeys: 3 }).map(recordOf),
+}));
+
+const lossy: unknown[] = [
+  Number.NaN,
+  Number.POSITIVE_INFINITY,
+  1n,
+  Symbol('a'),
+  () => 1,
+  new Date(Number.NaN),
+  new Map([[1, 2]]),
+  new Tags(['a']),
+  /a/,
+  Promise.resolve(1),
+  new Basket(),
+  new OwnedBasket(),
+  Object.assign(new Error('declined'), { code: 7 }),
+  Object.assign([1], { total: 1 }),
+  Uint8Array.of(1, 2),
+  Buffer.of(1, 2),
+  Float32Array.of(1),
+];
+
+const paths = fc.array(fc.constantFrom('x', 'y', '0'), { maxLength: 3 });
+const nest = (path: string[], value: unknown) =>
+  path.reduceRight((inner, name) => (name === '0' ? [inner] : { [name]: inner }), value);
+
+describe.each(Object.entries(roundTrips))('%s', (_, roundTrip) => {
+  test('returns what was written, with and without a schema', async () => {
+    const { db } = inProcess();
+    let count = 0;
+    const property = fc.asyncProperty(documents, async ({ value, json, schema, typed }) => {
+      expect(await roundTrip(db, `${count++}`, value, {})).toEqual(json);
+      expect(await roundTrip(db, `${count++}`, value, { schema })).toEqual(typed);
+    });
+    await fc.assert(property, { numRuns: 40 });
+  });
+
+  test('refuses a part that would be lost, names it, and stores nothing', async () => {
+    const { db } = inProcess();
+    const refuses = async (rest: Sample, path: string[], part: unknown, options: Options) => {
+      const value = { rest: rest.value, lost: nest(path, part) };
+      await expect(roundTrip(db, 'k', value, options)).rejects.toMatchObject({
+        message: expect.stringContaining(`"${['lost', ...path].join('.')}"`),
+        ...(roundTrip !== roundTrips.remember && { code: 'invalid-value' }),
+      });
+      expect(await db.get('k')).toBeNull();
+    };
+    const options = fc.constantFrom<Options>({}, { schema: v.any() });
+    for (const part of lossy)
+      await fc.assert(fc.asyncProperty(documents, paths, fc.constant(part), options, refuses), {
+        numRuns: 3,
+      });
+  });
+});
+
+const visit = (old: any) => ({ ...old, visits: old.visits + 1 });
+
+/** Each one reads the key `k` with a schema, and writes back the result of `change`. */
+const rewrites: Record<string, (db: Client, schema: any, change: (old: any) => any) => any> = {
+  update: (db, schema, change) => db.update('k', change, { schema }),
+  'tx.get and tx.put': (db, schema, change) =>
+    db.transaction(async (tx) => {
+      tx.put('k', change((await tx.get('k', { schema }))?.value), { schema });
+    }),
+  'tx.list and a tx.put without the schema': (db, schema, change) =>
+    db.transaction(async (tx) => {
+      tx.put('k', change((await tx.list({ prefix: 'k' }, { schema })).items[0]?.value));
+    }),
+};
+
+describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
+  const visits = v.number();
+  const inUnits = v.pipe(
+    v.number(),
+    v.transform((cents) => cents / 100),
+  );
+
+  test('keeps the fields that the schema omits, and those that it restores', async () => {
+    const { db } = inProcess();
+    const property = fc.asyncProperty(documents, documents, async (hidden, seen) => {
+      await db.put('k', { hidden: hidden.value, seen: seen.value, visits: 0 });
+      await rewrite(db, v.object({ seen: seen.schema, visits }), visit);
+      expect((await db.get('k'))?.json()).toEqual({
+        hidden: hidden.json,
+        seen: seen.json,
+        visits: 1,
+      });
+    });
+    await fc.assert(property, { numRuns: 40 });
+  });
+
+  test('refuses to write the output of a transformation back, but accepts its input', async () => {
+    const { db } = inProcess();
+    await db.put('k', { price: 2000, visits: 0 });
+    const schema = v.object({ price: inUnits, visits });
+    await expect(rewrite(db, schema, visit)).rejects.toThrow('"price"');
+    await rewrite(db, schema, (old) => visit({ ...old, price: old.price * 100 }));
+    expect((await db.get('k'))?.json()).toEqual({ price: 2000, visits: 1 });
+  });
+
+  test('deletes a field that the caller has removed', async () => {
+    const { db } = inProcess();
+    await db.put('k', { email: 'a@example.com', note: 'old', visits: 0 });
+    await rewrite(db, v.object({ note: v.optional(v.string()), visits }), () => ({ visits: 1 }));
+    expect((await db.get('k'))?.json()).toEqual({ email: 'a@example.com', visits: 1 });
+  });
+
+  test("keeps the hidden fields of an array's elements, or throws", async () => {
+    const { db } = inProcess();
+    const lines = [1, 2].map((n) => ({ n, note: `note ${n}` }));
+    await db.put('k', { lines });
+    const schema = v.object({ lines: v.array(v.object({ n: v.number() })) });
+    await rewrite(db, schema, (old) => ({ lines: [{ n: 3 }, ...old.lines] }));
+    const edit = (old: any) => ({ lines: old.lines.map(({ n }: any) => ({ n: n + 10 })) });
+    await expect(rewrite(db, schema, edit)).rejects.toThrow('"lines.1"');
+    expect((await db.get('k'))?.json()).toEqual({ lines: [{ n: 3 }, ...lines] });
+  });
+
+  test.each([v.looseObject({ visits }), v.object({ visits })])(
+    'does not change a 64-bit ID (%#)',
+    async (schema) => {
+      const { db } = inProcess();
+      const stored = '{"id":9007199254740993,"visits":0}';
+      await db.put('k', stored);
+      await expect(rewrite(db, schema, visit)).rejects.toMatchObject({ code: 'invalid-value' });
+      expect((await db.get('k'))?.text()).toBe(stored);
+    },
+  );
+});
+
+test('json() refuses an integer that JavaScript would change, and rounds decimals', async () => {
+  const { db } = inProcess();
+  const parse = async (text: string) => {
+    await db.put('k', text);
+    return (await db.get('k'))?.json();
+  };
+  for (const text of ['9007199254740993', '{"ids":[-9007199254740993]}'])
+    await expect(parse(text)).rejects.toThrow('read it with text()');
+  expect(await parse('[0.12345678901234567891,"9007199254740993",9007199254740992]')).toEqual([
+    0.12345678901234568,
+    '9007199254740993',
+    2 ** 53,
+  ]);
+});
+
+test("a procedure's error names the type of what JSON would change", () => {
+  const items = [1];
+  const withGetter = {
+    get items() {
+      return [...items];
+    },
+  };
+  expect(() => toJson({ a: 1n }, 'the input', 100)).toThrow('"a" is a BigInt');
+  expect(toJson(withGetter, 'the input', 100)).toBe('{"items":[1]}');
+});
