@@ -24,6 +24,7 @@ import { defineAction } from './run.ts';
 interface Flags {
   readonly ttl?: Duration;
   readonly wait?: Duration;
+  readonly anyName?: true;
 }
 
 /** After this time, a terminal shows that the command is waiting for the lock. */
@@ -46,6 +47,10 @@ export function defineLocks(program: Command): void {
         duration,
       )
       .option('--wait <time>', 'how long to wait for the lock (default: no limit)', duration)
+      .option(
+        '--any-name',
+        "allow a name without the segment locks/, such as one that etcd's clients share",
+      )
       .addHelpText(
         'after',
         '\nThe command gets three environment variables:' +

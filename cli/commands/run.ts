@@ -95,7 +95,9 @@ export function explainError(error: Error): string {
     )
     .replace('pass it as `token`', 'pass it as --token or in QUORATE_TOKEN')
     .replace('`token`', '--token')
-    .replace('`wait`', '--wait');
+    .replace('`wait`', '--wait')
+    .replace('anyName: true', '--any-name')
+    .replace('once: false', '--no-once');
   return message + adviceFor(error);
 }
 

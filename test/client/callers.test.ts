@@ -48,7 +48,7 @@ test.each(debits)('%s has an unknown outcome if its first token is revoked', (_,
 
 test('locks and claims continue with the new token', () =>
   simulated(async (site) => {
-    const handle = await site.direct.acquireLock('job');
+    const handle = await site.direct.acquireLock('locks/job');
     await (await rotating(site, true)).heldLock(handle).release();
     expect(await (await rotating(site, true)).remember('memo', () => 7)).toBe(7);
   }));

@@ -223,13 +223,18 @@ describe('listing locks and leases', () => {
     const { db } = inProcess();
     const stop = new AbortController();
     await db.withLock(
-      'jobs/a',
+      'locks/jobs/a',
       async ({ token }) => {
         const options = { owner: 'b', signal: stop.signal };
-        const waits = db.withLock('jobs/a', () => {}, options).catch(({ code }) => code);
+        const waits = db.withLock('locks/jobs/a', () => {}, options).catch(({ code }) => code);
         await expect.poll(async () => (await db.locks())[0]?.waiting).toBe(1);
-        const [lock, ...others] = await db.locks({ prefix: 'jobs/' });
-        expect(lock).toMatchObject({ name: 'jobs/a', token, owner: 'a', queue: [{ owner: 'b' }] });
+        const [lock, ...others] = await db.locks({ prefix: 'locks/jobs/' });
+        expect(lock).toMatchObject({
+          name: 'locks/jobs/a',
+          token,
+          owner: 'a',
+          queue: [{ owner: 'b' }],
+        });
         expect(lock?.expiresIn).toBeGreaterThan(0);
         expect(others).toEqual([]);
         expect(await db.locks({ prefix: 'other/' })).toEqual([]);
@@ -345,7 +350,7 @@ describe('locks', () => {
     const { db } = inProcess();
     const order: string[] = [];
     const work = (name: string) =>
-      db.withLock('report', async (lock) => {
+      db.withLock('locks/report', async (lock) => {
         order.push(`${name} in`);
         await lock.put('report', name);
         await lock.update('count', (n: number = 0) => n + 1);
@@ -362,35 +367,35 @@ describe('locks', () => {
     const { db, cut, events } = inProcess();
     const order: string[] = [];
     const open = Promise.withResolvers<void>();
-    const work = (name: string) => db.withLock('l', () => order.push(name), { owner: name });
-    const first = db.withLock('l', () => open.promise);
+    const work = (name: string) => db.withLock('locks/l', () => order.push(name), { owner: name });
+    const first = db.withLock('locks/l', () => open.promise);
     const waiting: Promise<unknown>[] = [];
     for (const name of ['a', 'b', 'c']) {
       waiting.push(work(name));
-      const queueLength = async () => (await db.list({ prefix: 'l/' })).items.length;
+      const queueLength = async () => (await db.list({ prefix: 'locks/l/' })).items.length;
       await expect.poll(queueLength).toBe(waiting.length + 1);
     }
-    const queue = (await db.list({ prefix: 'l/' })).items.map(({ key }) => key);
+    const queue = (await db.list({ prefix: 'locks/l/' })).items.map(({ key }) => key);
     await until('all watch', () => events.filter(isOpen).length === 3);
     cut();
     await until('all are back', () => events.filter(isOpen).length === 6);
-    expect((await db.list({ prefix: 'l/' })).items.map(({ key }) => key)).toEqual(queue);
+    expect((await db.list({ prefix: 'locks/l/' })).items.map(({ key }) => key)).toEqual(queue);
     open.resolve();
     await Promise.all([first, ...waiting]);
     expect(order).toEqual(['a', 'b', 'c']);
-    expect((await db.list({ prefix: 'l/' })).items).toEqual([]);
+    expect((await db.list({ prefix: 'locks/l/' })).items).toEqual([]);
   });
 
   test('a client that stops waiting leaves the queue immediately', async () => {
     const { db } = inProcess();
     const stop = new AbortController();
-    await db.withLock('l', async () => {
-      const waits = db.withLock('l', () => {}, { signal: stop.signal });
-      const keys = async () => (await db.list({ prefix: 'l/' })).items.length;
+    await db.withLock('locks/l', async () => {
+      const waits = db.withLock('locks/l', () => {}, { signal: stop.signal });
+      const keys = async () => (await db.list({ prefix: 'locks/l/' })).items.length;
       await expect.poll(keys).toBe(2);
       stop.abort();
       await expect(waits).rejects.toMatchObject({ code: 'aborted' });
-      const late = db.withLock('l', () => {}, { wait: '300ms' });
+      const late = db.withLock('locks/l', () => {}, { wait: '300ms' });
       await expect(late).rejects.toMatchObject({ code: 'lock-held' });
       expect(await keys()).toBe(1);
     });
@@ -399,46 +404,48 @@ describe('locks', () => {
   test('a held lock fails with lock-held when the wait times out', async () => {
     const { db } = inProcess();
     await db.withLock(
-      'l',
+      'locks/l',
       async () => {
-        const refusal = await db.withLock('l', () => {}, { wait: '0s' }).catch((error) => error);
+        const refusal = await db
+          .withLock('locks/l', () => {}, { wait: '0s' })
+          .catch((error) => error);
         expect(refusal).toBeInstanceOf(QuorateError);
         expect(refusal).toMatchObject({ code: 'lock-held', details: { holder: { owner: 'me' } } });
       },
       { owner: 'me' },
     );
-    expect(await db.withLock('l', () => 'free', { wait: '0s' })).toBe('free');
+    expect(await db.withLock('locks/l', () => 'free', { wait: '0s' })).toBe('free');
   });
 
   test('a late write of an earlier holder is refused', async () => {
     const { db } = inProcess();
-    const late = await db.withLock('l', (lock) => lock);
+    const late = await db.withLock('locks/l', (lock) => lock);
     await expect(late.put('a', 'late')).rejects.toMatchObject({ code: 'fenced-out' });
     expect(await db.get('a')).toBeNull();
   });
 
   test("a holder cannot write keys under the lock's name", async () => {
     const { db } = inProcess();
-    await db.withLock('report', async (lock) => {
-      await expect(lock.put('report/1', 'x')).rejects.toThrow('reserved for the lock');
-      await expect(lock.update('report/1', () => 1)).rejects.toThrow('reserved for the lock');
+    await db.withLock('locks/report', async (lock) => {
+      await expect(lock.put('locks/report/1', 'x')).rejects.toThrow('reserved for the lock');
+      await expect(lock.update('locks/report/1', () => 1)).rejects.toThrow('reserved for the lock');
       await lock.put('reports/1', 'x');
     });
-    expect(await db.withLock('report', () => 'free', { wait: '0s' })).toBe('free');
+    expect(await db.withLock('locks/report', () => 'free', { wait: '0s' })).toBe('free');
   });
 
   test('the lock is released after an error, which is rethrown', async () => {
     const { db } = inProcess();
-    const failing = db.withLock('l', () => Promise.reject(new Error('mine')));
+    const failing = db.withLock('locks/l', () => Promise.reject(new Error('mine')));
     await expect(failing).rejects.toThrow('mine');
-    expect(await db.withLock('l', () => 'free', { wait: '0s' })).toBe('free');
+    expect(await db.withLock('locks/l', () => 'free', { wait: '0s' })).toBe('free');
   });
 });
 
 describe('elections', () => {
   test('each iteration is one term, and leaving the loop resigns', async () => {
     const { db } = inProcess();
-    const election = db.elect('scheduler', 'node-7');
+    const election = db.elect('locks/scheduler', 'node-7');
     expect(await election.leader()).toBeNull();
     const tokens: number[] = [];
     for await (const term of election) {
@@ -453,10 +460,10 @@ describe('elections', () => {
 
   test('leaving the loop cancels a waiting campaign', async () => {
     const { db } = inProcess();
-    await db.withLock('scheduler', async () => {
-      const terms = db.elect('scheduler', 'a')[Symbol.asyncIterator]();
+    await db.withLock('locks/scheduler', async () => {
+      const terms = db.elect('locks/scheduler', 'a')[Symbol.asyncIterator]();
       const next = terms.next();
-      const keys = async () => (await db.list({ prefix: 'scheduler/' })).items.length;
+      const keys = async () => (await db.list({ prefix: 'locks/scheduler/' })).items.length;
       await expect.poll(keys).toBe(2);
       await terms.return?.();
       expect(await next).toEqual({ done: true, value: undefined });
@@ -468,12 +475,12 @@ describe('elections', () => {
     const { db } = inProcess();
     const stop = new AbortController();
     let terms = 0;
-    for await (const term of db.elect('scheduler', 'a', { signal: stop.signal })) {
+    for await (const term of db.elect('locks/scheduler', 'a', { signal: stop.signal })) {
       terms += 1;
       stop.abort();
       expect(term.signal.aborted).toBe(true);
     }
     expect(terms).toBe(1);
-    expect(await db.elect('scheduler', 'a').leader()).toBeNull();
+    expect(await db.elect('locks/scheduler', 'a').leader()).toBeNull();
   });
 });

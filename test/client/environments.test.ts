@@ -40,7 +40,7 @@ test('on a server, only the calls of a client for a path fail, and always say wh
     () => db.watch({ key: 'a' }).next(),
     () => db.config('a/'),
     () => db.config('a/', { maxAge: '1s' }),
-    () => db.withLock('a', () => {}),
+    () => db.withLock('locks/a', () => {}),
     () => connectAdmin('/kv').tenants.get('a'),
   ];
   for (const call of calls)

@@ -39,15 +39,15 @@ export async function useAll(db: Client): Promise<Record<string, unknown>> {
   results.scope = (await db.me()).scope;
 
   results.locked = await db.withLock(
-    'report',
+    'locks/report',
     async (lock) => {
       await lock.put('report', 'done');
       return lock.isHeld && !lock.signal.aborted;
     },
     { ttl: '30s' },
   );
-  for await (const term of db.elect('scheduler', 'node-7')) {
-    results.leader = (await db.elect('scheduler', '').leader())?.value;
+  for await (const term of db.elect('locks/scheduler', 'node-7')) {
+    results.leader = (await db.elect('locks/scheduler', '').leader())?.value;
     await term.put('plan', 'x');
     break;
   }

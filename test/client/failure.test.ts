@@ -375,7 +375,7 @@ describe('no timer is left running', () => {
 
   test('after a lock was released', async () => {
     const { db } = fakeService([json({ token: 5, lease: '1', expires_in: 30 })]);
-    await settled(db.withLock('l', () => pass(15_000)));
+    await settled(db.withLock('locks/l', () => pass(15_000)));
     expect(vi.getTimerCount()).toBe(0);
   });
 });
@@ -390,7 +390,7 @@ describe('a lock', () => {
     ['its place in the queue was lost', problem(412, 'lock-lost')],
   ])('is still awaited when %s', async (_, fault) => {
     const { db } = fakeService([fault, fault, held]);
-    expect(await settled(db.withLock('l', ({ token }) => token))).toBe(5);
+    expect(await settled(db.withLock('locks/l', ({ token }) => token))).toBe(5);
   });
 
   test.each<[string, Responder]>([
@@ -399,13 +399,13 @@ describe('a lock', () => {
     ['space-quota', problem(507, 'space-quota')],
   ])('is not awaited after %s', async (code, fault) => {
     const { db, sent } = fakeService([fault]);
-    expect(await failed(db.withLock('l', () => {}))).toMatchObject({ code });
+    expect(await failed(db.withLock('locks/l', () => {}))).toMatchObject({ code });
     expect(sent.length).toBe(1);
   });
 
   test('keeps its position in the queue for as long as the holder works', async () => {
-    const other = { ...item, key: 'l/1', lease: '1', create_revision: 5, mod_revision: 5 };
-    const own = { ...item, key: 'l/7', create_revision: 8, mod_revision: 8 };
+    const other = { ...item, key: 'locks/l/1', lease: '1', create_revision: 5, mod_revision: 5 };
+    const own = { ...item, key: 'locks/l/7', create_revision: 8, mod_revision: 8 };
     let sendEvent = (_: string) => {};
     const stream = () => {
       const start = (to: ReadableStreamDefaultController) => {
@@ -421,26 +421,26 @@ describe('a lock', () => {
       if (request.method === 'GET')
         return json({ items: [other, own], next_cursor: null, revision: 9 })(request);
       if (!request.body) return held(request);
-      own.key = `l/${BigInt(JSON.parse(request.body).lease).toString(16)}`;
+      own.key = `locks/l/${BigInt(JSON.parse(request.body).lease).toString(16)}`;
       return json({ expires_in: 30 }, 202)(request);
     };
     const { db, sent } = fakeService([service]);
-    const locked = db.withLock('l', ({ token }) => token);
+    const locked = db.withLock('locks/l', ({ token }) => token);
     for (let seconds = 0; seconds < 600; seconds += 10) {
       await pass(10_000);
       sendEvent(': ping\n\n');
     }
-    const gone = { revision: 10, events: [{ type: 'delete', key: 'l/1', mod_revision: 10 }] };
+    const gone = { revision: 10, events: [{ type: 'delete', key: 'locks/l/1', mod_revision: 10 }] };
     sendEvent(`id: 10\nevent: change\ndata: ${JSON.stringify(gone)}\n\n`);
     expect(await settled(locked)).toBe(8);
     const count = (text: string) => sent.filter(({ path }) => path.startsWith(text)).length;
-    expect([count('/v1/locks/l?'), count('/v1/watch')]).toEqual([1, 1]);
+    expect([count('/v1/locks/locks%2Fl?'), count('/v1/watch')]).toEqual([1, 1]);
     expect(count('/v1/leases/')).toBeGreaterThan(50);
   });
 
   test('retries its release if the response was lost', async () => {
     const { db, sent } = fakeService([held, lost, json({ revision: 9 })]);
-    await settled(db.withLock('l', () => {}));
+    await settled(db.withLock('locks/l', () => {}));
     expect(sent.map(({ method }) => method)).toEqual(['POST', 'DELETE', 'DELETE']);
   });
 });
@@ -452,7 +452,7 @@ describe('lease renewal', () => {
     const { db, sent } = fakeService([held, held, held, lost]);
     const startMs = performance.now();
     const lostMs = settled(
-      db.withLock('l', async (lock) => {
+      db.withLock('locks/l', async (lock) => {
         while (!lock.signal.aborted) await new Promise((resolve) => setTimeout(resolve, 10));
         expect(lock.isHeld).toBe(false);
         return performance.now() - startMs;

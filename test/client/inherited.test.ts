@@ -102,7 +102,7 @@ test('inherited options apply to the later steps of a call', async () => {
     expect(item?.expiresAt).toBeInstanceOf(Date);
   const overdraw = db.transaction((tx) => tx.increment('n', asInstance({ by: -1, min: 0 })));
   await expect(overdraw).rejects.toMatchObject({ code: 'counter-limit' });
-  for await (const _ of db.elect('leader', 'me', asInstance({ ttl: '1h' }))) {
+  for await (const _ of db.elect('locks/leader', 'me', asInstance({ ttl: '1h' }))) {
     expect((await db.locks())[0]?.expiresIn).toBeGreaterThan(60);
     break;
   }
@@ -183,7 +183,9 @@ describe('a method can use its object', () => {
     }
     const context = new Context();
     const service = { fetch: async () => problem(400, 'reached')(undefined as never) };
-    await expect(connect(service, context).withLock('lock', () => {})).rejects.toThrow('reached');
+    await expect(connect(service, context).withLock('locks/lock', () => {})).rejects.toThrow(
+      'reached',
+    );
     expect(context.count()).toBeGreaterThan(0);
   });
 });

@@ -11,7 +11,7 @@ import { inProcess, type TestConnection } from './in-process.ts';
 import { intercepted, losing } from './intercept.ts';
 
 const owners = async (db: Client) =>
-  (await db.list({ prefix: 'l/' })).items
+  (await db.list({ prefix: 'locks/l/' })).items
     .toSorted((a, b) => a.createRevision - b.createRevision)
     .map((item) => item.text());
 
@@ -21,14 +21,14 @@ function inWorker(): void {
 }
 
 const post = ({ fetch }: TestConnection, body: object) =>
-  fetch('http://a/v1/locks/l', { method: 'POST', body: JSON.stringify(body) });
+  fetch('http://a/v1/locks/locks/l', { method: 'POST', body: JSON.stringify(body) });
 
 /** Queues without the library. Returns a function that disconnects, and waits until the member has noticed. */
 async function rawWaiter(service: TestConnection, lease: string, headers: object = {}) {
   const joined = await post(service, { lease, queue: true, owner: lease });
   expect(joined.status).toBe(202);
   const prefer = `lock-lease=${lease}, lock-waiter=${joined.headers.get('kv-revision')}`;
-  const { body, status } = await service.fetch('http://a/v1/watch?prefix=l/', {
+  const { body, status } = await service.fetch('http://a/v1/watch?prefix=locks/l/', {
     headers: { prefer, ...headers },
   });
   expect(status).toBe(200);
@@ -42,7 +42,7 @@ async function rawWaiter(service: TestConnection, lease: string, headers: object
 describe('a waiter that disconnects', () => {
   test.each([false, true])('leaves the queue (the member hibernates: %s)', async (hibernates) => {
     const service = inProcess();
-    await service.db.acquireLock('l', { owner: 'holder' });
+    await service.db.acquireLock('locks/l', { owner: 'holder' });
     const disconnect = await rawWaiter(service, '7');
     if (hibernates) service.group.hibernate();
     await disconnect();
@@ -51,14 +51,14 @@ describe('a waiter that disconnects', () => {
 
   test('stays unless it has asked to leave', async () => {
     const service = inProcess();
-    await service.db.acquireLock('l', { owner: 'holder' });
+    await service.db.acquireLock('locks/l', { owner: 'holder' });
     await (await rawWaiter(service, '7', { prefer: '' }))();
     expect(await owners(service.db)).toEqual(['holder', '7']);
   });
 
   test('stays if the credentials of its watch cannot write', async () => {
     const service = inProcess();
-    await service.db.acquireLock('l', { owner: 'holder' });
+    await service.db.acquireLock('locks/l', { owner: 'holder' });
     const body = JSON.stringify({ name: 'reader', scope: 'read' });
     const created = await service.fetch('http://a/v1/tokens', { method: 'POST', body });
     const { token } = (await created.json()) as { token: string };
@@ -69,7 +69,7 @@ describe('a waiter that disconnects', () => {
   test('stays once it holds the lock, even if its removal was already on the way', async () => {
     const service = inProcess();
     const { db, group } = service;
-    const holder = db.heldLock(await db.acquireLock('l'));
+    const holder = db.heldLock(await db.acquireLock('locks/l'));
     const disconnect = await rawWaiter(service, '7');
     const [leave] = group.wires.flatMap(
       ({ end }) => attachmentOf(end)?.watches[0]?.watch?.waiter?.leave ?? [],
@@ -84,7 +84,7 @@ describe('a waiter that disconnects', () => {
     inWorker();
     const service = inProcess();
     const { db, group } = service;
-    const holder = db.heldLock(await db.acquireLock('l', { owner: 'holder' }));
+    const holder = db.heldLock(await db.acquireLock('locks/l', { owner: 'holder' }));
     const link = new AbortController();
     const flaky = intercepted(service, async (request, send) => {
       const response = await send();
@@ -94,7 +94,7 @@ describe('a waiter that disconnects', () => {
     const order: string[] = [];
     const waiting: Promise<unknown>[] = [];
     for (const [owner, client] of Object.entries({ a: flaky, b: db, c: db })) {
-      waiting.push(client.withLock('l', () => order.push(owner), { owner }));
+      waiting.push(client.withLock('locks/l', () => order.push(owner), { owner }));
       await expect.poll(() => group.sizes?.watches).toBe(waiting.length);
     }
     link.abort();
@@ -108,8 +108,8 @@ describe('a waiter that disconnects', () => {
   test('keeps its position once it has survived a removal', async () => {
     inWorker();
     const { db, cut, group } = inProcess();
-    const holder = db.heldLock(await db.acquireLock('l'));
-    const token = db.withLock('l', (lock) => lock.token);
+    const holder = db.heldLock(await db.acquireLock('locks/l'));
+    const token = db.withLock('locks/l', (lock) => lock.token);
     const tokenAfterCut = async () => {
       await expect.poll(() => group.sizes?.watches).toBe(1);
       cut();
@@ -131,51 +131,51 @@ describe('a waiter that disconnects', () => {
 
 test('a waiter whose key is deleted together with the older ones acquires the lock anew', async () => {
   const { db, group } = inProcess();
-  await db.acquireLock('l');
-  const token = db.withLock('l', (lock) => lock.token);
+  await db.acquireLock('locks/l');
+  const token = db.withLock('locks/l', (lock) => lock.token);
   await expect.poll(() => group.sizes?.watches).toBe(1);
-  const { revision } = await db.delete({ prefix: 'l/' });
+  const { revision } = await db.delete({ prefix: 'locks/l/' });
   expect(await token).toBeGreaterThan(revision);
 });
 
 test('a waiter that cannot watch still gets the lock', async () => {
   const service = inProcess();
-  const holder = service.db.heldLock(await service.db.acquireLock('l'));
+  const holder = service.db.heldLock(await service.db.acquireLock('locks/l'));
   const db = intercepted(service, async (request, send) =>
     request === 'GET /v1/watch'
       ? holder.release().then(() => new Response('', { status: 403 }))
       : send(),
   );
-  expect(await db.withLock('l', () => 'held')).toBe('held');
+  expect(await db.withLock('locks/l', () => 'held')).toBe('held');
 });
 
 test('lock-held after a wait names the holder, or the key that blocks the lock', async () => {
   const { db } = inProcess();
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
-  await db.acquireLock('l', { owner: 'me' });
-  await expect(db.acquireLock('l', { wait: '200ms' })).rejects.toMatchObject({
+  await db.acquireLock('locks/l', { owner: 'me' });
+  await expect(db.acquireLock('locks/l', { wait: '200ms' })).rejects.toMatchObject({
     details: { holder: { owner: 'me' } },
   });
   expect(warn).not.toHaveBeenCalled();
-  await db.put('blocked/data', '');
-  await expect(db.acquireLock('blocked', { wait: '0s' })).rejects.toThrow(
-    'blocked/data has no lease',
+  await db.put('locks/blocked/data', '');
+  await expect(db.acquireLock('locks/blocked', { wait: '0s' })).rejects.toThrow(
+    'locks/blocked/data has no lease',
   );
-  const waiting = db.acquireLock('blocked');
-  await expect.poll(() => warn.mock.calls.join()).toContain('blocked/data has no lease');
-  await db.delete('blocked/data');
+  const waiting = db.acquireLock('locks/blocked');
+  await expect.poll(() => warn.mock.calls.join()).toContain('locks/blocked/data has no lease');
+  await db.delete('locks/blocked/data');
   await waiting;
   warn.mockRestore();
 });
 
 describe('repeated requests', () => {
   const uses = {
-    lock: (db) => db.withLock('l', () => {}),
-    'try-lock': (db) => db.withLock('l', () => {}, { wait: '0s' }),
+    lock: (db) => db.withLock('locks/l', () => {}),
+    'try-lock': (db) => db.withLock('locks/l', () => {}, { wait: '0s' }),
     async election(db) {
-      for await (const _ of db.elect('l', 'me')) break;
+      for await (const _ of db.elect('locks/l', 'me')) break;
     },
-    handle: async (db) => db.heldLock(await db.acquireLock('l')).release(),
+    handle: async (db) => db.heldLock(await db.acquireLock('locks/l')).release(),
     lease: async (db) => (await db.leases.grant('1m')).end(),
   } satisfies Record<string, (db: Client) => Promise<void>>;
 
@@ -203,7 +203,7 @@ describe('repeated requests', () => {
     const db = intercepted(service, (request, send) =>
       request.startsWith('PUT') ? Promise.reject(new Error('lost')) : send(),
     );
-    await db.withLock('l', async () => {
+    await db.withLock('locks/l', async () => {
       const put = () => db.put('a', '', { once: false }).catch(({ code }) => code);
       await expect.poll(put, { interval: 1 }).toBe('circuit-open');
     });
@@ -225,11 +225,11 @@ describe('repeated requests', () => {
       },
       { waitUntil: (work) => kept.push(work) },
     );
-    await expect(db.acquireLock('l', { signal: stop.signal })).rejects.toMatchObject({
+    await expect(db.acquireLock('locks/l', { signal: stop.signal })).rejects.toMatchObject({
       code: 'aborted',
     });
     await Promise.all(kept);
-    expect(await service.db.list({ prefix: 'l/' })).toMatchObject({ items: [], revision: 1 });
+    expect(await service.db.list({ prefix: 'locks/l/' })).toMatchObject({ items: [], revision: 1 });
   });
 
   test('an aborted acquisition is undone, even if the first revocations get no response', async () => {
@@ -247,7 +247,7 @@ describe('repeated requests', () => {
       return Response.json({ revision: 3 });
     };
     const db = connect({ fetch }, { waitUntil: (work) => kept.push(work) });
-    const failure = db.acquireLock('l', { signal: stop.signal }).catch(({ code }) => code);
+    const failure = db.acquireLock('locks/l', { signal: stop.signal }).catch(({ code }) => code);
     await vi.runAllTimersAsync();
     await Promise.all(kept);
     expect([await failure, isRevoked]).toEqual(['aborted', true]);
@@ -256,7 +256,7 @@ describe('repeated requests', () => {
   test('of concurrent try-locks one wins, and the others leave no lease', async () => {
     const { db } = inProcess();
     const tries = await Promise.allSettled(
-      [1, 2, 3].map(() => db.acquireLock('l', { wait: '0s' })),
+      [1, 2, 3].map(() => db.acquireLock('locks/l', { wait: '0s' })),
     );
     expect(tries.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
     expect(await db.leases.list()).toHaveLength(1);
@@ -276,14 +276,14 @@ test('a token that is limited to a prefix can wait, write and release', async ()
   const created = await service.fetch('http://a/v1/tokens', { method: 'POST', body });
   expect(created.ok).toBe(true);
   const db = connect({ fetch: service.fetch }, { token: Object(await created.json()).token });
-  await Promise.all([1, 2].map(() => db.withLock('app/l', (lock) => lock.put('app/a', ''))));
+  await Promise.all([1, 2].map(() => db.withLock('app/locks/l', (lock) => lock.put('app/a', ''))));
   expect(await service.db.leases.list()).toEqual([]);
   expect(await db.remember('app/b', () => 1)).toBe(1);
 });
 
 test('the router finishes a release even if its client disconnects', async () => {
   const { db, group } = inProcess();
-  const { lease } = await db.acquireLock('l');
+  const { lease } = await db.acquireLock('locks/l');
   const kept: Promise<unknown>[] = [];
   const ctx = { waitUntil: (work: Promise<unknown>) => kept.push(work) };
   await createRouter().request(
@@ -297,11 +297,13 @@ test('the router finishes a release even if its client disconnects', async () =>
 
 test('a handle survives JSON, and cannot affect a later holder', async () => {
   const { db } = inProcess();
-  const lock = db.heldLock(JSON.parse(JSON.stringify(await db.acquireLock('l', { ttl: '1h' }))));
+  const lock = db.heldLock(
+    JSON.parse(JSON.stringify(await db.acquireLock('locks/l', { ttl: '1h' }))),
+  );
   await lock.put('a', 'first');
   await lock.renew();
   await lock.release();
-  const next = await db.acquireLock('l', { owner: 'next' });
+  const next = await db.acquireLock('locks/l', { owner: 'next' });
   await lock.release();
   await expect(lock.renew()).rejects.toMatchObject({ code: 'lock-lost' });
   for (const former of [lock, db.heldLock({ ...next, token: lock.token })])
@@ -312,8 +314,8 @@ test('a handle survives JSON, and cannot affect a later holder', async () => {
 
 test('a fenced write needs no read, and a waiter no request when its turn comes', async () => {
   const { db, group, requests } = inProcess();
-  const holder = db.heldLock(await db.acquireLock('l'));
-  const next = db.withLock('l', () => requests.at(-1), { ttl: '1h' });
+  const holder = db.heldLock(await db.acquireLock('locks/l'));
+  const next = db.withLock('locks/l', () => requests.at(-1), { ttl: '1h' });
   await expect.poll(() => group.sizes?.watches).toBe(1);
   const sent: unknown[] = [];
   group.beforeRequest = ({ request }) => void sent.push(request.op.case);
@@ -351,11 +353,11 @@ test.each([
   'a lock of %s that has waited %i ms is renewed before the work: %s',
   async (ttl, waitedMs, isRenewed) => {
     const { db, group, requests } = inProcess();
-    const holder = db.heldLock(await db.acquireLock('l'));
+    const holder = db.heldLock(await db.acquireLock('locks/l'));
     let nowMs = performance.now();
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
     onTestFinished(() => clock.mockRestore());
-    const last = db.withLock('l', () => requests.at(-1), { ttl });
+    const last = db.withLock('locks/l', () => requests.at(-1), { ttl });
     await expect.poll(() => group.sizes?.watches).toBe(1);
     nowMs += waitedMs;
     await holder.release();
@@ -377,7 +379,7 @@ test('a held lock lets the runtime end a finished request every 30 s', async () 
     begun.resolve();
     return done.promise;
   };
-  const held = db.withLock('l', work, { ttl: '1h' });
+  const held = db.withLock('locks/l', work, { ttl: '1h' });
   await begun.promise;
   const seen = [];
   for (const ms of [29_900, 300, 1_000, 29_500]) {
@@ -399,7 +401,7 @@ test.each(['nothing', 'watch', 'renewal'])(
     onTestFinished(() => void vi.useRealTimers());
     const service = inProcess();
     const { pending, waitUntil } = requestContext();
-    const holder = service.db.heldLock(await settled(service.db.acquireLock('l')));
+    const holder = service.db.heldLock(await settled(service.db.acquireLock('locks/l')));
     let renewals = 0;
     const slowly = async (request: string, send: () => Promise<Response>) => {
       await new Promise((resolve) => setTimeout(resolve, 100));
@@ -412,7 +414,7 @@ test.each(['nothing', 'watch', 'renewal'])(
       service.group.wires.slice(-1).some(({ end }) => attachmentOf(end)?.watches[0]?.watch?.waiter);
     const onDone = vi.fn();
     void intercepted(service, slowly, { waitUntil })
-      .withLock('l', () => 'held')
+      .withLock('locks/l', () => 'held')
       .then(onDone);
     for (let ms = 0; onDone.mock.calls.length === 0; ms += 20) {
       expect(pending.size > 0 || isWatched(), `after ${ms} ms`).toBe(true);
@@ -431,9 +433,9 @@ test('locks are released behind a gateway that does not forward /v1/leases', asy
   const db = intercepted(service, async (request, send) =>
     request.includes('/v1/leases') ? new Response('', { status: 404 }) : send(),
   );
-  await db.withLock('a', () => {});
-  for await (const _ of db.elect('b', 'me')) break;
-  const lock = db.heldLock(await db.acquireLock('c'));
+  await db.withLock('locks/a', () => {});
+  for await (const _ of db.elect('locks/b', 'me')) break;
+  const lock = db.heldLock(await db.acquireLock('locks/c'));
   await lock.release();
   await lock.release();
   expect(await service.db.locks()).toEqual([]);
@@ -442,7 +444,7 @@ test('locks are released behind a gateway that does not forward /v1/leases', asy
 describe.each([{}, { ttl: '1h' }] as const)('an ordinary key with %j under a lock', (options) => {
   test('is named, but its value is neither shown nor changed', async () => {
     const { db, fetch } = inProcess();
-    const key = `customers/${'ttl' in options ? 41 : 42}/profile`;
+    const key = `locks/${'ttl' in options ? 41 : 42}/profile`;
     const name = key.replace('/profile', '');
     const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
     onTestFinished(() => warn.mockRestore());
@@ -486,12 +488,12 @@ describe.each([{}, { ttl: '1h' }] as const)('an ordinary key with %j under a loc
 test('a handle that is made from a blocked lock cannot revoke the lease of the blocking key', async () => {
   const service = inProcess();
   const { db } = service;
-  await db.put('l/profile', 'data', { ttl: '1h' });
+  await db.put('locks/l/profile', 'data', { ttl: '1h' });
   await post(service, { lease: '7', queue: true });
-  const { details } = await db.acquireLock('l', { wait: '0s' }).catch((error) => error);
+  const { details } = await db.acquireLock('locks/l', { wait: '0s' }).catch((error) => error);
   for (const holder of [...(await db.locks()), details.holder])
-    await (async () => db.heldLock({ name: 'l', ...holder }).release())().catch(() => {});
-  expect(await db.get('l/profile')).not.toBeNull();
+    await (async () => db.heldLock({ name: 'locks/l', ...holder }).release())().catch(() => {});
+  expect(await db.get('locks/l/profile')).not.toBeNull();
 });
 
 test('a holder whose key has its lease in decimal, as etcd3 writes it, causes no warning', async () => {
@@ -499,8 +501,8 @@ test('a holder whose key has its lease in decimal, as etcd3 writes it, causes no
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
   const lease = await service.db.leases.grant('1h');
-  await service.db.put(`decimal/${lease.id}`, '', { lease });
-  const waiting = service.db.withLock('decimal', () => {});
+  await service.db.put(`locks/decimal/${lease.id}`, '', { lease });
+  const waiting = service.db.withLock('locks/decimal', () => {});
   await expect.poll(() => service.group.sizes?.watches).toBe(1);
   await lease.end();
   await waiting;
@@ -511,11 +513,11 @@ test('a lock is listed even if its waiter is behind more than 100 ordinary keys'
   const service = inProcess();
   const then = Array.from(
     { length: 101 },
-    (_, n) => ({ type: 'put', key: `l/n${n}`, value: '' }) as const,
+    (_, n) => ({ type: 'put', key: `locks/l/n${n}`, value: '' }) as const,
   );
   await service.db.txn({ then });
   await post(service, { lease: '7', queue: true });
   expect(await service.db.locks()).toMatchObject([
-    { blockedBy: expect.stringMatching(/^l\/n/), waiting: 1 },
+    { blockedBy: expect.stringMatching(/^locks\/l\/n/), waiting: 1 },
   ]);
 });

@@ -12,7 +12,7 @@ type Options = { schema?: any };
 /** Each one stores a value under a new key, and returns what a later read gets. */
 const roundTrips: Record<string, (db: Client, key: string, value: any, options: Options) => any> = {
   async put(db, key, value, options) {
-    await db.put(key, value, options);
+    await db.put(key, value, options as object);
     return read(db, key, options);
   },
   async update(db, key, value, options) {

@@ -19,9 +19,9 @@ const onlyWatches = (respond: () => Response) => (url: string) =>
 describe.each(Object.entries(outages))('%s', (_, outage) => {
   test('ends neither a watch nor a candidacy', () =>
     simulated(async ({ db, direct, proxy, fleet, events }) => {
-      const leader = await direct.acquireLock('job');
+      const leader = await direct.acquireLock('locks/job');
       const watch = follow(db.watch({ key: 'a' }));
-      const term = db.elect('job', 'standby')[Symbol.asyncIterator]().next();
+      const term = db.elect('locks/job', 'standby')[Symbol.asyncIterator]().next();
       await fleet.sleep(2_000);
       proxy.answer = outage;
       proxy.cut();
@@ -39,13 +39,13 @@ describe.each(Object.entries(outages))('%s', (_, outage) => {
   test('fails both at once if the URL has never worked', async () => {
     const db = connect({ fetch: async () => outage() });
     await expect(db.watch({ key: 'a' }).next()).rejects.toThrow();
-    await expect(db.elect('job', '')[Symbol.asyncIterator]().next()).rejects.toThrow();
+    await expect(db.elect('locks/job', '')[Symbol.asyncIterator]().next()).rejects.toThrow();
   });
 });
 
 test('a leader steps down during an outage, and campaigns again', () =>
   simulated(async ({ db, proxy, fleet }) => {
-    const terms = db.elect('job', '', { ttl: '3s' })[Symbol.asyncIterator]();
+    const terms = db.elect('locks/job', '', { ttl: '3s' })[Symbol.asyncIterator]();
     const first = await terms.next();
     proxy.answer = outages[404];
     await fleet.sleep(3_000);
@@ -161,8 +161,8 @@ test.each([
   [503, onlyWatches(page(503))],
 ])("a wait for a lock names a gateway's %d as its cause", (status, answer) =>
   simulated(async ({ db, direct, proxy, fleet }) => {
-    await direct.acquireLock('job');
-    const waiting = db.acquireLock('job', { wait: '5s' }).catch((error) => error);
+    await direct.acquireLock('locks/job');
+    const waiting = db.acquireLock('locks/job', { wait: '5s' }).catch((error) => error);
     await fleet.sleep(500);
     proxy.answer = answer;
     proxy.cut();

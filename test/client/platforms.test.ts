@@ -24,8 +24,8 @@ describe('a response with the wrong shape is rejected as not-quorate', () => {
     list: (db) => db.list({ prefix: '' }),
     txn: (db) => db.txn({ then: [{ type: 'put', key: 'a', value: '1' }] }),
     'leases.grant': (db) => db.leases.grant('30s'),
-    withLock: (db) => db.withLock('l', () => expect.unreachable('nobody has the lock')),
-    leader: (db) => db.elect('l', 'me').leader(),
+    withLock: (db) => db.withLock('locks/l', () => expect.unreachable('nobody has the lock')),
+    leader: (db) => db.elect('locks/l', 'me').leader(),
     watch: (db) => db.watch({ key: 'a' }).next(),
   } satisfies Record<string, (db: ReturnType<typeof connect>) => Promise<unknown>>;
   const bodies: Record<string, unknown> = {
@@ -78,7 +78,9 @@ describe('a redirect', () => {
     async (status) => {
       seenMethods.length = 0;
       await redirecting(status, serve, async (url) => {
-        const taken = connect(url).withLock('l', () => expect.unreachable('nobody has the lock'));
+        const taken = connect(url).withLock('locks/l', () =>
+          expect.unreachable('nobody has the lock'),
+        );
         await expect(taken).rejects.toThrow(/redirects to http.*\/new, so use that URL/);
       });
       expect(seenMethods).toEqual([]);
@@ -95,7 +97,7 @@ describe('a redirect', () => {
       const db = connect(url);
       expect((await db.get('a'))?.text()).toBe('1');
       expect(await db.put('a', '1')).toMatchObject({ revision: 8 });
-      if (status > 303) expect(await db.withLock('l', ({ token }) => token)).toBe(5);
+      if (status > 303) expect(await db.withLock('locks/l', ({ token }) => token)).toBe(5);
     });
     expect(seenMethods).toEqual(methods);
   });
@@ -113,7 +115,7 @@ describe('a redirect', () => {
     });
     const work = () => 'done';
     const result = connect('http://quorate')
-      .withLock('l', work)
+      .withLock('locks/l', work)
       .catch(({ code }) => code);
     expect(await result).toBe(outcome);
     expect(redirects).toEqual(['manual', 'follow']);
@@ -206,7 +208,7 @@ describe('with frameworks', () => {
     const flags = proxied(await db.config('flags/'));
     expect([flags.get('a'), flags.error]).toEqual([1, null]);
     flags.close();
-    await db.withLock('l', async (lock) => {
+    await db.withLock('locks/l', async (lock) => {
       await proxied(lock).put('b', '1');
       expect(proxied(lock).isHeld).toBe(true);
     });

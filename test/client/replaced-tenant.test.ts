@@ -49,9 +49,9 @@ test('a watch reports `compacted` after a restore', () =>
 test('a former holder does not renew the next lock with its token', () =>
   simulated(async (site) => {
     const { db, fleet, serve } = site;
-    const old = await db.acquireLock('job');
+    const old = await db.acquireLock('locks/job');
     await empty(site);
-    const next = await db.acquireLock('job', { ttl: '30s' });
+    const next = await db.acquireLock('locks/job', { ttl: '30s' });
     expect(next.token).toBe(old.token);
     await fleet.sleep(5_000);
     await expect(db.heldLock(old).renew()).rejects.toMatchObject({ code: 'lock-lost' });
@@ -65,9 +65,9 @@ test('a former holder does not renew the next lock with its token', () =>
 
 test('a leader steps down if the next tenant has a leader with its token', () =>
   simulated(async (site) => {
-    for await (const term of site.db.elect('job', 'old')) {
+    for await (const term of site.db.elect('locks/job', 'old')) {
       await empty(site);
-      expect((await site.direct.acquireLock('job')).token).toBe(term.token);
+      expect((await site.direct.acquireLock('locks/job')).token).toBe(term.token);
       await site.fleet.sleep(11_000);
       expect(term.isHeld).toBe(false);
       break;

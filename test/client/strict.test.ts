@@ -176,7 +176,7 @@ test('every method reports a refusal through its promise or iterator', async () 
   const wrong = { colour: 'red' };
   const range = { prefix: 'k' };
   const lease = await db.leases.grant('1m');
-  const held = db.heldLock(await db.acquireLock('lock'));
+  const held = db.heldLock(await db.acquireLock('locks/lock'));
   const results = [
     db.get('k', wrong),
     db.getMany([], wrong),
@@ -191,9 +191,9 @@ test('every method reports a refusal through its promise or iterator', async () 
     db.remember('k', () => 1, wrong),
     db.locks(wrong),
     db.me(wrong),
-    db.withLock('other', () => {}, wrong),
-    db.elect('other', '', wrong).leader(),
-    db.elect('other', '', wrong)[Symbol.asyncIterator]().next(),
+    db.withLock('locks/other', () => {}, wrong),
+    db.elect('locks/other', '', wrong).leader(),
+    db.elect('locks/other', '', wrong)[Symbol.asyncIterator]().next(),
     db.leases.list(wrong),
     db.leases.grant('1m', wrong),
     lease.end(wrong),
@@ -252,7 +252,7 @@ test("the client's own calls work", async () => {
   const { revision } = await db.put('n', 1, { ttl: '1h' });
   const add = (n = 0) => n + 1;
   await db.update('n', add);
-  await db.withLock('lock', async (lock) => {
+  await db.withLock('locks/lock', async (lock) => {
     await lock.update('n', add);
     await lock.transaction((tx) => {
       tx.increment('n');
@@ -262,7 +262,7 @@ test("the client's own calls work", async () => {
   const all = await db.transaction(async (tx) => (await tx.list({ prefix: '' })).items);
   expect(all.map((item) => item.json())).toEqual([5]);
   expect(await db.remember('once', () => 1)).toBe(1);
-  for await (const term of db.elect('leader', 'me')) {
+  for await (const term of db.elect('locks/leader', 'me')) {
     await term.touch('n', { ttl: '1h' });
     break;
   }

@@ -20,13 +20,13 @@ if (item) await db.put('greeting', 'hi', { ifRevision: item.revision });
 await db.update('visits', (n: number = 0) => n + 1);
 for await (const change of db.watch({ prefix: 'flags/' })) console.log(change.revision);
 await db.withLock(
-  'report',
+  'locks/report',
   async (lock) => {
     await lock.put('report', 'done');
   },
   { ttl: '30s' },
 );
-const election = db.elect('scheduler', 'node-7');
+const election = db.elect('locks/scheduler', 'node-7');
 for await (const term of election) console.log(term.token);
 
 const schema = v.object({ beta: v.boolean(), limit: v.optional(v.number(), 10) });

@@ -363,37 +363,37 @@ function childrenOf(parent: number | undefined): string[] {
 
 describe('locks', () => {
   it('unlock takes a lock from its holder, but deletes no ordinary key', async () => {
-    const holder = start(['lock', 'stuck', '--ttl', '6s']);
+    const holder = start(['lock', 'locks/stuck', '--ttl', '6s']);
     await once(holder.stdout, 'data');
     const exited = once(holder, 'exit');
-    expect((await run(['unlock', 'stuck'])).code).toBe(0);
-    expect((await run(['unlock', 'stuck'])).code).toBe(1);
+    expect((await run(['unlock', 'locks/stuck'])).code).toBe(0);
+    expect((await run(['unlock', 'locks/stuck'])).code).toBe(1);
     expect((await exited)[0]).toBe(4);
-    await run(['put', 'stuck/data', 'secret']);
-    const waiter = start(['lock', 'stuck']);
+    await run(['put', 'locks/stuck/data', 'secret']);
+    const waiter = start(['lock', 'locks/stuck']);
     await expect
-      .poll(async () => (await run(['locks', 'stuck'])).out)
+      .poll(async () => (await run(['locks', 'locks/stuck'])).out)
       .toMatch(/blocked_by\nstuck +- .* stuck\/data\n$/);
-    expect(await run(['unlock', 'stuck'])).toMatchObject({
+    expect(await run(['unlock', 'locks/stuck'])).toMatchObject({
       code: 1,
-      errors: expect.stringContaining('stuck/data'),
+      errors: expect.stringContaining('locks/stuck/data'),
     });
-    expect((await run(['get', 'stuck/data'])).out).toBe('secret');
+    expect((await run(['get', 'locks/stuck/data'])).out).toBe('secret');
     waiter.kill('SIGTERM');
     await once(waiter, 'exit');
   });
 
   it('a command runs while the lock is held, and its exit code is passed on', async () => {
     const script = 'echo $QUORATE_FENCE; exit 7';
-    const result = await run(['lock', 'job', '--', 'sh', '-c', script]);
+    const result = await run(['lock', 'locks/job', '--', 'sh', '-c', script]);
     expect(result).toMatchObject({ code: 7, out: expect.stringMatching(/^job=\d+\n$/) });
-    const holder = start(['lock', 'job']);
+    const holder = start(['lock', 'locks/job']);
     await once(holder.stdout, 'data');
-    expect((await run(['lock', 'job', '--wait', '0s', '--', 'true'])).code).toBe(1);
+    expect((await run(['lock', 'locks/job', '--wait', '0s', '--', 'true'])).code).toBe(1);
     expect((await run(['locks'])).out).toMatch(/^name .*waiting\njob .* 0\n$/);
     holder.kill('SIGTERM');
     expect((await once(holder, 'exit'))[0]).toBe(0);
-    expect((await run(['lock', 'job', '--wait', '0s', '--', 'true'])).code).toBe(0);
+    expect((await run(['lock', 'locks/job', '--wait', '0s', '--', 'true'])).code).toBe(0);
   });
 
   it.each([
@@ -404,7 +404,7 @@ describe('locks', () => {
     async (_when, last, code) => {
       const [ready, ended] = [file(`ready-${code}`), file(`ended-${code}`)];
       const work = `(trap 'sleep 0.5; touch ${ended}; exit' TERM; touch ${ready}; while :; do sleep 0.1; done) &`;
-      const holder = start(['lock', 'work', '--', 'bash', '-c', `${work} ${last}`]);
+      const holder = start(['lock', 'locks/work', '--', 'bash', '-c', `${work} ${last}`]);
       let errors = '';
       holder.stderr.on('data', (text) => {
         errors += text;
@@ -413,11 +413,11 @@ describe('locks', () => {
         expect(existsSync(ready)).toBe(true);
         expect(errors).toContain(last === 'wait' ? '' : 'work stays locked');
       }, waits.prompt);
-      expect((await run(['lock', 'work', '--wait', '0s', '--', 'true'])).code).toBe(1);
+      expect((await run(['lock', 'locks/work', '--wait', '0s', '--', 'true'])).code).toBe(1);
       holder.kill('SIGTERM');
       expect(await once(holder, 'exit')).toEqual([code, null]);
       expect(existsSync(ended)).toBe(true);
-      expect((await run(['lock', 'work', '--wait', '0s', '--', 'true'])).code).toBe(0);
+      expect((await run(['lock', 'locks/work', '--wait', '0s', '--', 'true'])).code).toBe(0);
     },
   );
 
@@ -446,12 +446,12 @@ describe('locks', () => {
   );
 
   it('elect shows the current leader to other clients', async () => {
-    const leader = start(['elect', 'office', 'node-7']);
+    const leader = start(['elect', 'locks/office', 'node-7']);
     await once(leader.stdout, 'data');
-    expect((await run(['elect', 'office'])).out).toBe('node-7\n');
+    expect((await run(['elect', 'locks/office'])).out).toBe('node-7\n');
     leader.kill('SIGINT');
     await once(leader, 'exit');
-    expect((await run(['elect', 'office'])).code).toBe(1);
+    expect((await run(['elect', 'locks/office'])).code).toBe(1);
   });
 });
 

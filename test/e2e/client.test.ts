@@ -103,7 +103,7 @@ it('a lock that cannot be renewed is abandoned before another client can acquire
   await withServer({}, async (server) => {
     const db = connect(server.url, { breaker: false, timeout: '60s' });
     const isHeld = await db.withLock(
-      'job',
+      'locks/job',
       async (lock) => {
         await server.kill9();
         // test/client/failure.test.ts checks in virtual time that this precedes the lease's expiry.
@@ -114,7 +114,7 @@ it('a lock that cannot be renewed is abandoned before another client can acquire
     );
     expect(isHeld).toBe(false);
     await server.restart();
-    expect(await db.withLock('job', (lock) => lock.token)).toBeGreaterThan(0);
+    expect(await db.withLock('locks/job', (lock) => lock.token)).toBeGreaterThan(0);
   });
 });
 

@@ -13,7 +13,7 @@ export default {
     if (via === 'store') {
       const db = connect(openStore(env, url.split('/')[4], { create: true }));
       await db.get('a');
-      if (url.includes('lock')) await db.withLock('held', () => {});
+      if (url.includes('lock')) await db.withLock('locks/held', () => {});
       else if (method === 'GET') for await (const _ of db.watch({ key: 'a' })) break;
       else await db.put('a', '1');
       return new Response();

@@ -69,7 +69,7 @@ it.for([1, 8])(
         return ((await response.json()) as { header: { raft_term: string } }).header.raft_term;
       };
       await modest.withLock(
-        'job',
+        'locks/job',
         async (lock) => {
           let firstTerm: string;
           const { statuses, stop } = startFlood(servers, tenants);

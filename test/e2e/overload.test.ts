@@ -51,7 +51,7 @@ it('an overload and a killed leader apply no refused write, and cost no lock', {
         vi.waitUntil(() => refused().length > before + 20, waits.job);
 
       await db.withLock(
-        'job',
+        'locks/job',
         async (lock) => {
           const clients = Array.from({ length: 900 }, flood);
           try {

@@ -30,10 +30,10 @@ describe('the client of the last release', () => {
 
   it("shares a lock's queue with today's client", async () => {
     const db = newDb();
-    const first = db.heldLock(await db.acquireLock('job', { ttl: '1h' }));
+    const first = db.heldLock(await db.acquireLock('locks/job', { ttl: '1h' }));
     const turns: Promise<{ value: number }>[] = [];
     for (const client of [oldDb(), db, oldDb()]) {
-      turns.push(client.withLock('job', (lock) => lock.increment('turn'), { ttl: '1h' }));
+      turns.push(client.withLock('locks/job', (lock) => lock.increment('turn'), { ttl: '1h' }));
       await expect.poll(() => oldDb().locks()).toMatchObject([{ waiting: turns.length }]);
     }
     await first.release();

@@ -15,16 +15,18 @@ const stages: readonly Stage[] = [
 const ttl = '1h';
 
 async function takeTurns(db: Client, old: Client): Promise<void> {
-  const holder = db.heldLock(await db.acquireLock('job', { ttl, owner: 'first' }));
+  const holder = db.heldLock(await db.acquireLock('locks/job', { ttl, owner: 'first' }));
   const order: number[] = [];
   const turns: Promise<unknown>[] = [];
   for (const [at, client] of [old, db, old, db].entries()) {
-    await expect(client.withLock('job', () => {}, { wait: '0s' })).rejects.toMatchObject({
+    await expect(client.withLock('locks/job', () => {}, { wait: '0s' })).rejects.toMatchObject({
       code: 'lock-held',
       details: { holder: { owner: 'first' } },
     });
     turns.push(
-      client.withLock('job', (lock) => lock.put('turn', order.push(at), { once: true }), { ttl }),
+      client.withLock('locks/job', (lock) => lock.put('turn', order.push(at), { once: true }), {
+        ttl,
+      }),
     );
     await expect.poll(() => db.locks()).toMatchObject([{ waiting: at + 1 }]);
   }
@@ -41,7 +43,7 @@ async function shareHandlesAndResults(db: Client, old: Client, stage: number): P
       [old, db],
     ] as const
   ).entries()) {
-    const lock = second.heldLock(await first.acquireLock('job', { ttl }));
+    const lock = second.heldLock(await first.acquireLock('locks/job', { ttl }));
     await lock.renew();
     await lock.release();
     expect(await first.locks()).toEqual([]);
@@ -79,7 +81,7 @@ async function tryEveryPairing(): Promise<void> {
       stage = next;
       if (at > 0) await server.restart();
       await takeTurns(db, old);
-      for await (const _ of lossy(server.url).elect('job', 'me', { ttl })) break;
+      for await (const _ of lossy(server.url).elect('locks/job', 'me', { ttl })) break;
       expect(await db.locks()).toEqual([]);
       expect([
         await db.remember('first', () => at),
@@ -91,7 +93,7 @@ async function tryEveryPairing(): Promise<void> {
       for (const client of [db, old]) {
         const once = `write ${replays.length}`;
         const [lock, written] = await client.withLock(
-          'job',
+          'locks/job',
           async (lock) => [lock, await lock.put('a', '', { once })] as const,
         );
         replays.push(async () => {

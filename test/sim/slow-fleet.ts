@@ -105,7 +105,9 @@ export class SlowFleet extends Fleet {
   /** Takes a lock and keeps renewing it. The signal is aborted if the lock is lost. */
   holdLock(ttl: `${number}s`, client = this.client()): Promise<AbortSignal> {
     const { promise, resolve } = Promise.withResolvers<AbortSignal>();
-    void client.withLock(ttl, ({ signal }) => new Promise(() => resolve(signal)), { ttl });
+    void client.withLock(`locks/${ttl}`, ({ signal }) => new Promise(() => resolve(signal)), {
+      ttl,
+    });
     return this.world.settle(promise);
   }
 

@@ -11,8 +11,8 @@ const nullIf = (code: string) => (error: unknown) =>
 
 export async function testLocks(db: Client): Promise<string | null> {
   const acquire = (wait: '0s' | '30s') =>
-    db.acquireLock('lock', { ttl: '1h', wait }).catch(nullIf('lock-held'));
-  const abandoned = await db.acquireLock('lock', { ttl: '5s', wait: '30s' });
+    db.acquireLock('locks/drill', { ttl: '1h', wait }).catch(nullIf('lock-held'));
+  const abandoned = await db.acquireLock('locks/drill', { ttl: '5s', wait: '30s' });
   const next = await acquire('30s');
   if (!next) return 'An abandoned lock was not released.';
   if (await acquire('0s')) return 'Two clients held a lock at once.';

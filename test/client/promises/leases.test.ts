@@ -14,7 +14,7 @@ const holders: Record<string, (db: Client, work: Work) => Promise<unknown>> = {
     await work(lease);
     await lease.end();
   },
-  lock: (db, work) => db.withLock('job', work, { ttl }),
+  lock: (db, work) => db.withLock('locks/job', work, { ttl }),
   claim: (db, work) => db.remember('job', work, { claimTtl: ttl }),
 };
 
@@ -137,12 +137,12 @@ test.each([
 test('the calls for leases and locks obey `timeout` and `signal`', () =>
   behindGateway(async ({ db, fail }) => {
     const lease = await db.leases.grant('1h');
-    const lock = db.heldLock(await db.acquireLock('job'));
+    const lock = db.heldLock(await db.acquireLock('locks/job'));
     fail(/^/, hang);
     for (const call of [
       (options: object) => db.leases.grant(ttl, options),
       (options: object) => db.leases.list(options),
-      (options: object) => db.elect('job', '').leader(options),
+      (options: object) => db.elect('locks/job', '').leader(options),
       (options: object) => lease.end(options),
       (options: object) => lock.renew(options),
       (options: object) => lock.release(options),

@@ -6,7 +6,7 @@ import { hang, lost, problem, refused } from '../fake.ts';
 import { errorOf, failures, page } from './failures.ts';
 import { behindGateway, losesResponse, type Site } from './gateway.ts';
 
-const joins = /^POST \/v1\/locks\/job(\?|$)/;
+const joins = /^POST \/v1\/locks\/locks%2Fjob(\?|$)/;
 
 const writes: Record<string, (lock: ManualLock, key: string) => Promise<unknown>> = {
   put: (lock, key) => lock.put(key, 2),
@@ -25,11 +25,11 @@ const otherWrites: typeof writes = {
 
 test('every write succeeds for the holder, and changes nothing for a former holder', () =>
   behindGateway(async ({ db, sleep }) => {
-    const released = db.heldLock(await db.acquireLock('job'));
+    const released = db.heldLock(await db.acquireLock('locks/job'));
     await released.release();
-    const expired = db.heldLock(await db.acquireLock('job', { ttl: '2s' }));
+    const expired = db.heldLock(await db.acquireLock('locks/job', { ttl: '2s' }));
     await sleep(4_000);
-    const holder = db.heldLock(await db.acquireLock('job'));
+    const holder = db.heldLock(await db.acquireLock('locks/job'));
     const refusal = { code: 'fenced-out', outcome: 'not-applied', retryable: false };
     for (const [name, write] of Object.entries({ ...writes, ...otherWrites })) {
       const { revision } = await db.put('a', 1);
@@ -43,9 +43,11 @@ test('every write succeeds for the holder, and changes nothing for a former hold
 
 test("a holder cannot write under the lock's name", () =>
   behindGateway(async ({ db }) => {
-    const lock = db.heldLock(await db.acquireLock('job'));
+    const lock = db.heldLock(await db.acquireLock('locks/job'));
     for (const [name, write] of Object.entries(writes))
-      expect(await errorOf(write(lock, 'job/a')), name).toMatchObject({ code: 'invalid-value' });
+      expect(await errorOf(write(lock, 'locks/job/a')), name).toMatchObject({
+        code: 'invalid-value',
+      });
     expect(await lock.put('jobs', 1)).toMatchObject({ created: true });
   }));
 
@@ -62,7 +64,7 @@ describe('an acquisition', () => {
     behindGateway(async ({ db, direct, fail }) => {
       for (const { name, respond, code, isTransient } of failures) {
         fail(joins, respond, 1);
-        const result = await db.withLock('job', () => 'held').catch((error) => error.code);
+        const result = await db.withLock('locks/job', () => 'held').catch((error) => error.code);
         expect(result, name).toMatch(isTransient ? /^held$/ : code);
       }
       expect(await direct.leases.list()).toEqual([]);
@@ -76,7 +78,7 @@ describe('an acquisition', () => {
     behindGateway(async ({ db, fail, sent }) => {
       const sinceMs = Date.now();
       fail(/^/, fault);
-      expect(await errorOf(db.acquireLock('job', { wait: '0s' }))).toMatchObject({ outcome });
+      expect(await errorOf(db.acquireLock('locks/job', { wait: '0s' }))).toMatchObject({ outcome });
       expect(Number(sent(joins).at(-1)?.atMs) - sinceMs).toBeCloseTo(ms, -3);
       expect(sent(joins).length).toBeLessThan(12);
       expect(Date.now() - sinceMs).toBeLessThan(ms + 6_000);
@@ -87,22 +89,22 @@ describe('an acquisition', () => {
     behindGateway(async ({ db, fail }) => {
       fail(joins, problem(403, 'permission-denied'));
       fail(joins, losesResponse, 1);
-      expect(await errorOf(db.acquireLock('job'))).toMatchObject({ outcome: 'not-applied' });
+      expect(await errorOf(db.acquireLock('locks/job'))).toMatchObject({ outcome: 'not-applied' });
       expect(await db.leases.list()).toEqual([]);
     }));
 
   test('that is aborted beforehand sends nothing', () =>
     behindGateway(async ({ db, sent }) => {
-      const error = await errorOf(db.acquireLock('job', { signal: AbortSignal.abort() }));
+      const error = await errorOf(db.acquireLock('locks/job', { signal: AbortSignal.abort() }));
       expect([error, sent()]).toMatchObject([{ code: 'aborted', outcome: 'not-applied' }, []]);
     }));
 
   test('returns a handle with nearly its whole TTL, even after a slow response', () =>
     behindGateway(async ({ db, fail, sleep, sent }) => {
       fail(joins, (_, forward) => forward().finally(() => sleep(4_000)));
-      await db.acquireLock('job');
+      await db.acquireLock('locks/job');
       expect((await db.leases.list())[0]?.ttl).toBeGreaterThanOrEqual(29);
-      await db.acquireLock('quick');
+      await db.acquireLock('locks/quick');
       expect(sent(/quick/)).toHaveLength(1);
     }));
 });
@@ -113,7 +115,7 @@ describe('a waiter', () => {
       const { direct } = site;
       await run(
         site,
-        direct.heldLock(await direct.acquireLock('job', { ttl: '1h', owner: 'ann' })),
+        direct.heldLock(await direct.acquireLock('locks/job', { ttl: '1h', owner: 'ann' })),
       );
     });
 
@@ -121,7 +123,7 @@ describe('a waiter', () => {
     whileHeld(async ({ db }) => {
       for (const ms of [0, 3_000]) {
         const sinceMs = Date.now();
-        expect(await errorOf(db.acquireLock('job', { wait: `${ms}ms` }))).toMatchObject({
+        expect(await errorOf(db.acquireLock('locks/job', { wait: `${ms}ms` }))).toMatchObject({
           code: 'lock-held',
           status: 409,
           retryable: true,
@@ -139,9 +141,9 @@ describe('a waiter', () => {
     () =>
       whileHeld(async ({ db, direct, fail, proxy, sleep }, holder) => {
         fail(/^GET \/v1\/kv/, page(404), 1);
-        const first = db.acquireLock('job', { owner: 'bob' });
+        const first = db.acquireLock('locks/job', { owner: 'bob' });
         await sleep(2_000);
-        const second = direct.acquireLock('job');
+        const second = direct.acquireLock('locks/job');
         fail(/^/, page(404), 3);
         proxy.cut();
         await sleep(47_000);
@@ -149,7 +151,7 @@ describe('a waiter', () => {
         const { lease, token } = await first;
         const leases = await db.leases.list();
         expect(leases.find(({ id }) => id === lease)?.ttl).toBeGreaterThanOrEqual(29);
-        expect(await db.elect('job', '').leader()).toEqual({ value: 'bob', token });
+        expect(await db.elect('locks/job', '').leader()).toEqual({ value: 'bob', token });
         expect((await second).token).toBeGreaterThan(token);
       }),
   );
@@ -158,7 +160,7 @@ describe('a waiter', () => {
     whileHeld(async ({ db, direct, sleep, sent }) => {
       const stop = new AbortController();
       setTimeout(() => stop.abort(), 1_000);
-      const error = await errorOf(db.acquireLock('job', { signal: stop.signal }));
+      const error = await errorOf(db.acquireLock('locks/job', { signal: stop.signal }));
       expect(error).toMatchObject({ code: 'aborted', outcome: 'not-applied' });
       expect(await direct.leases.list()).toHaveLength(1);
       await sleep(30_000);
@@ -169,7 +171,7 @@ describe('a waiter', () => {
     whileHeld(async ({ db, fail }, holder) => {
       await holder.release();
       fail(joins, losesResponse, 1);
-      await db.withLock('job', (lock) => lock.put('a', 1), { wait: '0s' });
+      await db.withLock('locks/job', (lock) => lock.put('a', 1), { wait: '0s' });
       expect(await db.leases.list()).toEqual([]);
     }));
 });
@@ -178,7 +180,7 @@ test("the caller's signal aborts the lock's, but the lock stays held until the w
   behindGateway(async ({ db, sleep }) => {
     const stop = new AbortController();
     await db.withLock(
-      'job',
+      'locks/job',
       async (lock) => {
         stop.abort('enough');
         await sleep(40_000);
@@ -193,7 +195,7 @@ test('a release is retried for 15 seconds, and does not fail the work', () =>
   behindGateway(async ({ db, fail, sent }) => {
     const sinceMs = Date.now();
     fail(/^DELETE/, hang);
-    expect(await db.withLock('job', () => 'done')).toBe('done');
+    expect(await db.withLock('locks/job', () => 'done')).toBe('done');
     expect(Date.now() - sinceMs).toBeCloseTo(15_000, -3);
     expect(sent(/^DELETE/).length).toBeGreaterThan(1);
   }));
@@ -204,7 +206,7 @@ test('a signal ends a campaign without an error, whether the candidate leads or 
     const leaders: string[] = [];
     const campaigns = ['ann', 'bob'].map(async (name, at) => {
       await sleep(at * 100);
-      for await (const _ of db.elect('job', name, { signal: stop.signal })) {
+      for await (const _ of db.elect('locks/job', name, { signal: stop.signal })) {
         leaders.push(name);
         await sleep(2_000);
       }
@@ -213,12 +215,12 @@ test('a signal ends a campaign without an error, whether the candidate leads or 
     expect((await api('GET', '/v1/locks')).json.locks).toMatchObject([{ kind: 'election' }]);
     stop.abort();
     await Promise.all(campaigns);
-    expect([leaders, await db.elect('job', '').leader()]).toEqual([['ann'], null]);
+    expect([leaders, await db.elect('locks/job', '').leader()]).toEqual([['ann'], null]);
   }));
 
 test('`isHeld` is false after a pause of the process, before any timer has fired', () =>
   behindGateway(({ db }) =>
-    db.withLock('job', (lock) => {
+    db.withLock('locks/job', (lock) => {
       performance.now = () => Date.now() + 30_000;
       expect([lock.isHeld, lock.signal.aborted]).toEqual([false, false]);
     }),

@@ -30,7 +30,7 @@ test('a payment takes one request, and a repeated payment reports its key althou
 test('it works under a lock', async () => {
   const { db } = inProcess();
   await db.put('credits', 90);
-  const released = await db.withLock('job', async (lock) => {
+  const released = await db.withLock('locks/job', async (lock) => {
     await pay(lock);
     await expect(pay(lock)).rejects.toMatchObject(exists('payments/1'));
     return lock;

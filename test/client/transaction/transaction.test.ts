@@ -322,7 +322,7 @@ test('a commit has at most 128 comparisons and writes, and warns once near that 
   expect(warned).toEqual([]);
   for (const [on, max] of [
     [db, 128],
-    [db.heldLock(await db.acquireLock('job')), 126],
+    [db.heldLock(await db.acquireLock('locks/job')), 126],
   ] as const) {
     expect(await run(on, max, max)).toBeUndefined();
     expect(await run(on, max + 1, 1)).toBe('txn-too-large');
@@ -376,8 +376,8 @@ test('a list is never truncated, and gets are unlimited without writes', {
 
 test("a lock's transaction is fenced, and cannot write under the lock's name", async () => {
   const { db } = inProcess();
-  const lock = db.heldLock(await db.acquireLock('job'));
-  for (const key of ['job/a', Uint8Array.of(...Buffer.from('job/'), 0xff)]) {
+  const lock = db.heldLock(await db.acquireLock('locks/job'));
+  for (const key of ['locks/job/a', Uint8Array.of(...Buffer.from('locks/job/'), 0xff)]) {
     await expect(lock.transaction((tx) => tx.put(key, 1))).rejects.toMatchObject(invalid);
     await expect(lock.transaction((tx) => tx.delete(key))).rejects.toMatchObject(invalid);
   }
@@ -390,11 +390,11 @@ test("a lock's transaction is fenced, and cannot write under the lock's name", a
 
 test("a lock's txn refuses a write under the lock's name", async () => {
   const { db } = inProcess();
-  const lock = db.heldLock(await db.acquireLock('report'));
+  const lock = db.heldLock(await db.acquireLock('locks/report'));
   // biome-ignore lint/suspicious/noThenProperty: a field of a transaction; nobody awaits it
   const put = (key: string) => lock.txn({ then: [{ type: 'put', key, value: 1 }] });
-  await put('reports');
-  await expect(put('report/state')).rejects.toThrow('reserved for the lock');
+  await put('locks/reports');
+  await expect(put('locks/report/state')).rejects.toThrow('reserved for the lock');
 });
 
 test('txn refuses a callback', async () => {

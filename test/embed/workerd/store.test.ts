@@ -60,7 +60,7 @@ it('is a binding for the client library, with its locks, leases and watches', {
   tags: 'long',
 }, async () => {
   const db = connect(openStore(closed, 'bound', { create: true }));
-  const written = await db.withLock('job', async (lock) => lock.put('report', 'done'));
+  const written = await db.withLock('locks/job', async (lock) => lock.put('report', 'done'));
   for await (const { events } of db.watch({ prefix: 'report', from: written.revision })) {
     expect(events).toMatchObject([{ type: 'put', key: 'report' }]);
     break;
@@ -284,7 +284,7 @@ it('opens a store by its ID, which stays with its customer', async () => {
   const db = connect(openStore(env, { id }));
   await Promise.all([db.put('a', 1), db.put('b', 2)]);
   expect((await connect(openStore(env, 'by-id')).get('b'))?.value).toBe('2');
-  expect(await db.withLock('job', () => db.me())).toMatchObject({ tenant: 'by-id' });
+  expect(await db.withLock('locks/job', () => db.me())).toMatchObject({ tenant: 'by-id' });
   await tenants.delete('by-id');
   const next = await tenants.create('by-id');
   await expect(db.get('a')).rejects.toMatchObject({ code: 'tenant-not-found' });

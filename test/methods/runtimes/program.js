@@ -41,7 +41,7 @@ for (const [method, ...args] of [
   ['delete', 'a'],
   ['increment', 'a'],
 ]) {
-  await forgetful.elect('a', '').leader();
+  await forgetful.elect('locks/a', '').leader();
   await assert.rejects(forgetful[method](...args), { outcome: 'unknown' });
 }
 for (const client of [db, connect(env.MOVED, { tenant: env.TENANT })])

@@ -71,7 +71,7 @@ const countRequest: Action = (app, user) => app.attempt(() => quorateStore(app.d
 const runJob: Action = (app, user) => {
   const [key, value] = [`${root}job/${user}`, app.text(20)];
   return app.write([[key, value, day]], () =>
-    app.db.withLock('jobs', (lock) => lock.put(key, value, { ttl: '1d' }), { wait: '2m' }),
+    app.db.withLock('locks/jobs', (lock) => lock.put(key, value, { ttl: '1d' }), { wait: '2m' }),
   );
 };
 

@@ -44,10 +44,10 @@ await db.put('session', 'me', { lease });`,
   'POST /v1/locks/{+name}': {
     text: 'Acquire a lock. With `wait`, the request blocks until you hold the lock or that time has passed.',
     problems: ['space-quota', 'lock-held'],
-    client: `await db.withLock('job', async (lock) => {
+    client: `await db.withLock('locks/job', async (lock) => {
   await lock.put('report', 'done');
 });`,
-    path: '/v1/locks/job',
+    path: '/v1/locks/locks/job',
     body: { ttl: '60s', owner: 'me' },
     response: held,
   },
@@ -57,7 +57,7 @@ await db.put('session', 'me', { lease });`,
     response: {
       locks: [
         {
-          name: 'job',
+          name: 'locks/job',
           kind: 'lock',
           ...held,
           owner: 'me',
@@ -72,38 +72,38 @@ await db.put('session', 'me', { lease });`,
   },
   'GET /v1/locks/{+name}': {
     text: 'Get the holder of a lock',
-    path: '/v1/locks/job',
+    path: '/v1/locks/locks/job',
     response: { held: true, ...held, owner: 'me' },
   },
   'POST /v1/locks/{+name}/renew': {
     text: 'Renew a lock. Resets its time to live.',
-    path: '/v1/locks/job/renew',
+    path: '/v1/locks/locks/job/renew',
     ...holderHeaders,
     response: held,
   },
   'DELETE /v1/locks/{+name}': {
     text: 'Release a lock',
-    path: '/v1/locks/job',
+    path: '/v1/locks/locks/job',
     ...holderHeaders,
     response: { revision: 7 },
   },
   'POST /v1/elections/{+name}/campaign': {
     text: 'Campaign in an election. With `wait`, the request blocks until you are the leader or that time has passed.',
     problems: ['space-quota', 'lock-held'],
-    client: `for await (const term of db.elect('boss', 'a'))
+    client: `for await (const term of db.elect('locks/scheduler', 'a'))
   console.log('leader until this iteration ends');`,
-    path: '/v1/elections/boss/campaign',
+    path: '/v1/elections/locks/scheduler/campaign',
     body: { ttl: '60s', value: 'a' },
     response: holding,
   },
   'GET /v1/elections/{+name}': {
     text: 'Get the leader of an election',
-    path: '/v1/elections/boss',
+    path: '/v1/elections/locks/scheduler',
     response: { held: true, ...holding, value: 'a' },
   },
   'POST /v1/elections/{+name}/renew': {
     text: 'Renew leadership. Resets its time to live.',
-    path: '/v1/elections/boss/renew',
+    path: '/v1/elections/locks/scheduler/renew',
     ...leaderHeaders,
     response: holding,
   },
@@ -111,19 +111,19 @@ await db.put('session', 'me', { lease });`,
     text: "Replace the leader's value",
     problems: ['space-quota'],
 
-    path: '/v1/elections/boss',
+    path: '/v1/elections/locks/scheduler',
     ...leaderHeaders,
     body: { value: 'b' },
     response: { revision: 9 },
   },
   'GET /v1/elections/{+name}/observe': {
     text: 'Observe an election. Streams the current leader, then every change.',
-    path: '/v1/elections/boss/observe',
+    path: '/v1/elections/locks/scheduler/observe',
     response: eventOf('leader', { revision: 9, token: 8, value: 'b', lease: held.lease }),
   },
   'DELETE /v1/elections/{+name}': {
     text: 'Resign as the leader',
-    path: '/v1/elections/boss',
+    path: '/v1/elections/locks/scheduler',
     ...leaderHeaders,
     response: { revision: 10 },
   },
