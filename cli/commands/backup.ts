@@ -18,6 +18,7 @@ import {
   noKey,
   parseKeys,
 } from '../../src/backup/keys.ts';
+import { correctDates } from '../../src/backup/order.ts';
 import { prune } from '../../src/backup/prune.ts';
 import { isFromFuture, isUpToDate } from '../../src/backup/rule.ts';
 import {
@@ -135,6 +136,7 @@ async function backUpTenant(
     const bytes = await target.save(snapshot, file);
     const after = await target.list(directory);
     assertListed(after, file, bytes);
+    await correctDates(target, after, file);
     await pruneDirectory(after);
     return { name, revision, bytes, file: target.pathOf(file) };
   } finally {

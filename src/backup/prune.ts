@@ -2,7 +2,8 @@
  * Deletes the backups of one tenant that the retention rule does not keep.
  *
  * The rule applies to each lineage separately, so a tenant that starts empty after a data loss never
- * displaces the backups of the lost data. A backup that cannot be restored never displaces one that can.
+ * displaces the backups of the lost data. A backup that cannot be restored never displaces one that can,
+ * and neither does a misdated one.
  */
 
 import type { Rule } from '../common/settings/settings.ts';
@@ -41,11 +42,11 @@ export async function prune(
 }
 
 /** The last part goes first, so a half-deleted backup never looks finished. */
-function batchesOf({ name, parts }: Backup): string[][] {
-  const numbered = parts.filter((part) => part !== name);
+function batchesOf({ name, parts, corrections = [] }: Backup): string[][] {
+  const others = [...parts.filter((part) => part !== name), ...corrections];
   const batches = parts.includes(name) ? [[name]] : [];
-  for (let at = 0; at < numbered.length; at += partsPerBatch)
-    batches.push(numbered.slice(at, at + partsPerBatch));
+  for (let at = 0; at < others.length; at += partsPerBatch)
+    batches.push(others.slice(at, at + partsPerBatch));
   return batches;
 }
 
@@ -98,6 +99,10 @@ function keptOf(all: readonly Backup[], rule: Rule, nowMs: number): Backup[] {
     .flatMap((lineage) => [
       ...retained(lineage, rule),
       ...retained(lineage.filter(isRestorable), rule),
+      ...retained(
+        lineage.filter((backup) => !backup.corrections && isRestorable(backup)),
+        rule,
+      ),
     ])
     .concat(all.filter((backup) => isFromFuture(backup, nowMs)))
     .flatMap((backup) => {

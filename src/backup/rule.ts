@@ -13,7 +13,7 @@ interface Dated {
 export const isFromFuture = ({ atMs }: Dated, nowMs: number) => atMs > nowMs + 60_000;
 
 export const futureWarning = (name: string) =>
-  `the backup ${name} is dated in the future, so a recovery may prefer it to a newer backup with the same revision. If the clock is right, move it out of the destination`;
+  `the backup ${name} is dated in the future, so a clock was fast or is slow now. Check the clock; the next backup of the same data records which one is newer`;
 
 /** Each function gives the same result for all times in one period. */
 const periods = {

@@ -8,6 +8,8 @@
  *
  * A large backup starts with parts that have a number after this name, from `.0001` on. The last part has
  * no number and is written last, so a backup without it is unfinished.
+ *
+ * A misdated backup gets a correction (order.ts): a file with its name and `.before-2026-12-22T020000Z`.
  */
 import { type File, type Files, StorageError } from './files.ts';
 
@@ -26,6 +28,10 @@ export interface Backup extends BackupId {
   readonly bytes: number;
   /** The files that exist, in order. */
   readonly parts: readonly string[];
+  /** The files that correct its date, if there are any. */
+  readonly corrections?: readonly string[];
+  /** According to those files, it was taken before this time. */
+  readonly beforeMs?: number;
 }
 
 const numberDigits = 4;
@@ -63,6 +69,9 @@ function parseStamp(stamp: string): number {
   return Date.parse(`${day}T${time.slice(0, 2)}:${time.slice(2, 4)}:${time.slice(4)}`);
 }
 
+export const correctionOf = (name: string, beforeMs: number) =>
+  `${name}.before-${stampOf(beforeMs)}`;
+
 /** Parts are numbered from 1. */
 export function partOf(name: string, number: number): string {
   return `${name}.${String(number).padStart(numberDigits, '0')}`;
@@ -73,9 +82,11 @@ const pattern = new RegExp(
   String.raw`^((?:.*/)?(${stamp})(?:\.g([\da-f]+))?\.r(\d+)(?:\.since-(${stamp}))?\.snapshot(?:\.partial)?)(\.\d{4,})?$`,
 );
 
+const correctionPattern = new RegExp(String.raw`^(.*)\.before-(${stamp})$`);
+
 /** Finished and unfinished backups, newest first. Files with other names are not ours. */
 export function parseListing(files: readonly File[]): Backup[] {
-  const found = new Map<string, BackupId & { name: string; bytes: number; parts: string[] }>();
+  const found = new Map<string, Backup & { bytes: number; parts: string[] }>();
   for (const file of files) {
     const [, name, at = '', group, revision, since] = pattern.exec(file.name) ?? [];
     if (name === undefined || Number.isNaN(parseStamp(at))) continue;
@@ -95,6 +106,17 @@ export function parseListing(files: readonly File[]): Backup[] {
   for (const { name, parts } of found.values()) {
     const numberOf = (part: string) => Number(part.slice(name.length + 1) || Infinity);
     parts.sort((a, b) => numberOf(a) - numberOf(b));
+  }
+  for (const file of files) {
+    const [, name = '', before = ''] = correctionPattern.exec(file.name) ?? [];
+    const backup = found.get(name);
+    if (backup === undefined || Number.isNaN(parseStamp(before))) continue;
+    const { corrections = [], beforeMs = Infinity } = backup;
+    found.set(name, {
+      ...backup,
+      corrections: [...corrections, file.name],
+      beforeMs: Math.min(beforeMs, parseStamp(before)),
+    });
   }
   return [...found.values()].sort((a, b) => b.atMs - a.atMs || b.revision - a.revision);
 }

@@ -1,6 +1,8 @@
 /** A recovery must find the newest data, even if a clock was wrong or an earlier recovery has failed. */
 import { expect, test } from 'vitest';
-import { orderOf, orderWarning } from '../../src/backup/order.ts';
+import { correctDates, orderOf, orderWarning } from '../../src/backup/order.ts';
+import { expiredChains, prune } from '../../src/backup/prune.ts';
+import { backupsIn } from '../../src/backup/saved.ts';
 import { type Deployment, hour, minute } from '../sim/disaster.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { after, captureLog, create, deployed, issue, open, put, read } from './recovery.ts';
@@ -99,10 +101,48 @@ test.for([0, 10])(
   },
 );
 
-test('a recovery warns if it cannot tell a fast clock from a rollback', {
+test.for([false, true])(
+  'a misdated backup loses although its date passes after the loss (without a registry: %s)',
+  { tags: 'long' },
+  async (without_registry) => {
+    const lost = await withMisdatedBackups();
+    if (without_registry)
+      for (const name of lost.bucket.names('_registry/')) lost.bucket.objects.delete(name);
+    lost.world.now += 10 * hour;
+    const next = after(lost);
+    const report = await next.restore({ without_registry });
+    expect(JSON.stringify(report)).not.toContain('was chosen although');
+    expect(await stateOf(next)).toEqual(['later', without_registry ? 'active' : 'suspended']);
+  },
+);
+
+test('a correction orders equal revisions, and is pruned with its backup', async () => {
+  const [misdated, higher, newest] = ['090000Z.ga.r5', '100000Z.ga.r6', '010000Z.ga.r5'].map(
+    (end) => `acme/2027-01-01T${end}.snapshot`,
+  ) as [string, string, string];
+  const listing = [misdated, higher, newest].map((name) => ({ name, bytes: 1 }));
+  const write = async (name: string) => void listing.push({ name, bytes: 1 });
+  for (const _run of [1, 2]) await correctDates({ write }, listing, newest);
+  const correction = `${misdated}.before-2027-01-01T010000Z`;
+  expect(listing.slice(3)).toEqual([{ name: correction, bytes: 1 }]);
+  const [all, laterMs] = [backupsIn(listing), Date.parse('2027-02-01')];
+  const names = all.toSorted(orderOf(all, laterMs)).map(({ name }) => name);
+  expect(names).toEqual([higher, newest, misdated]);
+  const removed: string[] = [];
+  const remove = async (batch: readonly string[]) => void removed.push(...batch);
+  await prune({ remove }, listing, [[1, 'daily']], laterMs);
+  expect(removed).toEqual([newest, misdated, correction]);
+  // Without the higher revision, the misdated backup has the latest date, but does not displace the newest.
+  const rest = listing.filter(({ name }) => name !== higher);
+  expect(expiredChains(rest, [[1, 'daily']], laterMs)).toEqual([]);
+});
+
+test('a recovery warns if a backup of version 0.12.0 may be misdated or rolled back', {
   tags: 'long',
 }, async () => {
   const lost = await withMisdatedBackups();
+  for (const name of lost.bucket.names(''))
+    if (name.includes('.before-')) lost.bucket.objects.delete(name);
   const at = new Date(lost.world.now).toISOString();
   lost.world.now += 10 * hour;
   const next = after(lost);
@@ -155,7 +195,7 @@ test('a misdated backup does not bring back a revoked token', { tags: 'long' }, 
 
 test('a misdated backup is used if all newer ones are damaged', { tags: 'long' }, async () => {
   const lost = await withMisdatedBackups();
-  const names = lost.bucket.names('acme/');
+  const names = lost.bucket.names('acme/').filter((name) => name.endsWith('.snapshot'));
   for (const name of names.slice(0, -1)) lost.bucket.corrupt(name);
   const next = after(lost);
   expect(await next.restore()).toMatchObject({ incomplete: true, counts: { failed: 0 } });

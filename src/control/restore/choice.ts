@@ -40,8 +40,8 @@ export class TenantBackups {
   private constructor(source: RestoreSource, entry: BackupEntry, stored: readonly StoredBackup[]) {
     this.source = source;
     this.entry = entry;
-    const byDate = stored.map(({ backup }) => backup).sort((a, b) => b.atMs - a.atMs);
-    this.order = orderOf(byDate, dateMs(), parseBackupName(entry.newest ?? ''), entry.replaced);
+    const all = stored.map(({ backup }) => backup);
+    this.order = orderOf(all, dateMs(), parseBackupName(entry.newest ?? ''), entry.replaced);
     this.stored = stored.toSorted((a, b) => this.order(a.backup, b.backup));
   }
 

@@ -1,8 +1,6 @@
 import { spelled } from '../../common/settings/variable-names.ts';
 import { advanceRound } from '../../control/backups/round.ts';
 import { allDestinations, noDestination, scheduleOf } from '../../control/backups/storage.ts';
-import { withOwnDeadline } from '../../control/jobs/budget.ts';
-import { discoverAllImplicit } from '../../control/nodes/discovery.ts';
 import { isRunning, readRestore } from '../../control/rows/restore.ts';
 import { type Call, json } from '../routing/call.ts';
 import { Refusal } from '../routing/problems.ts';
@@ -16,6 +14,5 @@ export async function serveBackupNow(call: Call): Promise<Response> {
   if (allDestinations(call.env).length === 0) throw new Refusal('bad-request', noDestination());
   if (isRunning(await readRestore(call)))
     throw new Refusal('restore-running', 'backups are paused until the restore has finished');
-  await discoverAllImplicit(call);
-  return json({ round: await advanceRound(withOwnDeadline(call)) }, {}, 202);
+  return json({ round: await advanceRound(call) }, {}, 202);
 }
