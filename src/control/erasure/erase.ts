@@ -79,7 +79,7 @@ async function refusePossibleCopy(
   for (const { tenant } of await recordsNamed(context, name)) {
     const { id, may_be_copy } = originOf(tenant);
     if (!may_be_copy || id === origin || keep.includes(id) || tenant.state === 'purging') continue;
-    const message = `nothing was erased, because the tenant ${name} with the origin ${id} was restored from a file or another origin's backup, and may have this customer's data. If it does, erase ${id} first. Otherwise pass --keep ${id} ("keep": ["${id}"])`;
+    const message = `nothing was erased, because the tenant ${name} with the origin ${id} was restored from a source that is not known to be its own, and may have this customer's data. If it does, erase ${id} first. Otherwise pass --keep ${id} ("keep": ["${id}"])`;
     throw new TenantError('exists', message, tenant);
   }
 }
@@ -176,7 +176,10 @@ async function erase(context: ControlContext, erasure: Erasure): Promise<Report>
     const leftIds = left.map(({ tenant }) => tenant.id);
     report.purged = copies.map(({ tenant }) => tenant.id).filter((id) => !leftIds.includes(id));
     for (const id of leftIds)
-      remains(id, errors.get(id) ?? 'its purge has not reached all members yet');
+      remains(
+        id,
+        errors.get(id) ?? 'its purge has not reached all members or the backup destination yet',
+      );
     // Such a tenant would be backed up again.
     if (left.some(({ tenant }) => tenant.state !== 'purging')) return report;
     const found = await eraseBackups(context, erasure, ownersInRegistry(context, erasure));
