@@ -1,10 +1,10 @@
 // @module-tag long
-/** A backup that the operator requests includes the implicit tenants that the registry has not heard of. */
+/** A round of backups includes the implicit tenants that the registry has not heard of. */
 import { afterEach, expect } from 'vitest';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { commit, implicitKey } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
-import { minute } from '../sim/disaster.ts';
+import { hour, minute } from '../sim/disaster.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { type Operator, scenario } from './operator.ts';
 
@@ -15,7 +15,7 @@ async function implicitNames(run: Operator): Promise<string[]> {
   return items.map(({ name }: { name: string }) => name);
 }
 
-scenario('a requested round saves a tenant whose report is missing', 3, async (run) => {
+scenario('a scheduled round saves a tenant whose report is missing', 3, async (run) => {
   await run.ok('POST', '/admin/backups');
   await run.fleet.sleep(minute);
   await run.create('acme');
@@ -29,8 +29,7 @@ scenario('a requested round saves a tenant whose report is missing', 3, async (r
   );
   expect([await implicitNames(run), run.fleet.bucket.names('acme/')]).toEqual([[], []]);
 
-  await run.ok('POST', '/admin/backups');
-  await run.fleet.sleep(minute);
+  await run.fleet.sleep(24 * hour);
   expect(await implicitNames(run)).toEqual(['acme']);
   expect(run.fleet.bucket.names('acme/')).toHaveLength(1);
 });

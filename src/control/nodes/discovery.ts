@@ -4,7 +4,6 @@
  */
 
 import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
@@ -22,21 +21,19 @@ import {
 } from '../registry.ts';
 import { mayBeImplicit, reportOfImplicit } from '../rows/implicit.ts';
 import { retiredKey } from '../rows/record.ts';
-import { tenantsOf } from './tenants.ts';
+import { hostedTenants } from './tenants.ts';
 
 const namesAtOnce = 32;
 const workMs = 10_000;
 const retryMs = 60_000;
 const cache = perIsolate(() => ({ nextSearchAt: 0 }));
 
-const candidatesIn = (ids: readonly TenantId[] | null) =>
-  (ids ?? []).filter((id) => id !== defaultTenant && mayBeImplicit({ id, name: id })).sort();
+const candidatesIn = (ids: readonly TenantId[]) =>
+  ids.filter((id) => id !== defaultTenant && mayBeImplicit({ id, name: id })).sort();
 
 /** Returns the names on all nodes that may belong to implicit tenants. */
-export async function possibleImplicitTenants(env: ControlEnv): Promise<TenantId[]> {
-  if (!env.NOTES) return [];
-  return candidatesIn(nodeList(env) === null ? await listLocalTenants(env) : await tenantsOf(env));
-}
+export const possibleImplicitTenants = async (env: ControlEnv) =>
+  candidatesIn(await hostedTenants(env));
 
 /** Called whenever a member starts (control/member-control.ts). A node searches its own tenants once. */
 export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
@@ -51,22 +48,26 @@ export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
   }
 }
 
-/** Lists every implicit tenant that has data and a member on a reachable node. Throws RegistryError. */
-export async function discoverAllImplicit(context: ControlContext): Promise<void> {
-  const ids = await possibleImplicitTenants(context.env);
+/**
+ * Lists every implicit tenant that has data and a member on a reachable node, beginning after the name `after`. Yields
+ * the names from which a later search can continue. Throws RegistryError.
+ */
+export async function* searchNodes(context: ControlContext, after = ''): AsyncGenerator<TenantId> {
+  const ids = (await possibleImplicitTenants(context.env)).filter((id) => id > after);
   for (let at = 0; at < ids.length; at += namesAtOnce) {
     const batch = ids.slice(at, at + namesAtOnce);
     const own = withOwnDeadline(context);
     const known = new Set((await readKeys(own, batch.flatMap(keysOf))).map(({ key }) => key));
     const unknown = batch.filter((id) => !keysOf(id).some((key) => known.has(key)));
     await Promise.all(unknown.map((id) => discoverImplicit(own, id)));
+    yield batch.at(-1) as TenantId;
   }
 }
 
 /** The registry knows a name if it has any of these rows. */
 const keysOf = (id: TenantId) => [implicitKey(id), tenantKey(id), retiredKey(id)];
 
-export async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
+async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
   const keys = keysOf(id);
   for (const key of keys) if ((await readRow(context, key)) !== null) return;
   const report = await reportOfImplicit(context.env, id);

@@ -1,4 +1,5 @@
 /** Lists the tenants of all nodes. */
+import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
 import { joinedNodes, type NodeList, nodeList } from '../../common/cluster/node-list.ts';
 import { tenantsOnNode } from '../../common/cluster/nodes.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
@@ -15,4 +16,11 @@ export async function tenantsOf(env: ControlEnv): Promise<TenantId[] | null> {
   if (names.length === 0 && found.some(({ status }) => status === 'rejected')) return null;
   // The registry comes first, because each change of the nodes needs it.
   return [...new Set([systemTenant, defaultTenant, ...names])];
+}
+
+/** The sorted IDs of the groups on a standalone server, or on the nodes that respond. Cloudflare cannot list any. */
+export async function hostedTenants(env: ControlEnv): Promise<TenantId[]> {
+  if (!env.NOTES) return [];
+  const ids = nodeList(env) === null ? await listLocalTenants(env) : await tenantsOf(env);
+  return (ids ?? []).toSorted();
 }

@@ -9,7 +9,7 @@ import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import { tenantStates } from '../../common/responses/tenant.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { withOwnDeadline } from '../../control/jobs/budget.ts';
-import { discoverAllImplicit } from '../../control/nodes/discovery.ts';
+import { searchNodes } from '../../control/nodes/discovery.ts';
 import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
 import { registryAttention } from '../../control/registry-attention.ts';
 import { readAnyRecord } from '../../control/rows/implicit.ts';
@@ -94,7 +94,7 @@ export async function listTenants(
   query: QueryOf<typeof tenantsQuery>,
 ): Promise<Response> {
   const discovers = original.request.headers.get('prefer') === 'discover';
-  if (discovers) await discoverAllImplicit(original);
+  if (discovers) await Array.fromAsync(searchNodes(original));
   const call = await withUnreachableNodes(discovers ? withOwnDeadline(original) : original);
   if (query.sort !== null || query.attention) return overview(call, query);
   if (query.cursor?.includes('.')) throw new Refusal('bad-request', cursorMismatch);
