@@ -1,13 +1,10 @@
 // @module-tag long
-/**
- * Reproduces two false alerts that docs/reference/limits.md lists as known limitations. These tests expect the wrong
- * result, so a fix must change both them and that page.
- */
+/** The alerts for a slow voter, and for one that returns as the leader (docs/operate/operations.md#alerts). */
 import { afterEach, expect } from 'vitest';
 import { restartProcess } from '../sim/damage.ts';
 import { OperatorView } from '../sim/deployment/operator-view.ts';
 import { runningMemberOf } from '../sim/deployment/sites.ts';
-import { hour, minute } from '../sim/disaster.ts';
+import { minute } from '../sim/disaster.ts';
 import { restoreClock } from '../support/real-clock.ts';
 import { type Operator, scenario } from './operator.ts';
 
@@ -64,9 +61,9 @@ for (const [size, alerts] of [
   );
 
 // The new leader reports before it has committed, so its index is lower than its predecessor's. The registry ignores
-// such a report for 10 seconds, and the leader does not repeat it. Seed 70104317 of `--alerts` found this.
+// such a report for 10 seconds, so the leader has to repeat it. Seed 70104317 of `--alerts` found this.
 withAcme(
-  'an alert stays until the next report if the silent member returns as the leader',
+  'an alert ends if the silent member returns as the leader',
   { nodes: 0, size: 3 },
   async (run, view) => {
     const { fleet } = run;
@@ -86,10 +83,6 @@ withAcme(
     await fleet.sleep(2_000).then(cut(run, (ends) => ends.includes(1) && ends.includes(silent)));
     await fleet.sleep(10 * minute);
     expect(group.status(silent).role).toBe('leader');
-    expect(view.alertsOf('acme')).toEqual([['silent-member']]);
-
-    await fleet.sleep(hour);
-    await write(run).then(() => fleet.sleep(minute));
     expect(view.alertsOf('acme')).toEqual([['silent-member'], []]);
   },
 );
