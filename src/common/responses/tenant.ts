@@ -49,7 +49,7 @@ export type Move = v.InferOutput<typeof moveSchema>;
 export const originEntries = {
   id: tenantId,
   is_first: v.boolean(),
-  /** A restore may have given the tenant the data of an earlier tenant with its name (control/erasure/erase.ts). */
+  /** The tenant may have been restored with the data of an earlier tenant with its name (control/erasure/erase.ts). */
   may_be_copy: v.optional(v.literal(true)),
 };
 

@@ -1,6 +1,6 @@
 /**
  * The job that compares every record with its group after a recovery of the registry. It records the replacements
- * that the registry has lost, and reports lost deletions and undeletions until an operator has repeated them.
+ * and the tenants that the registry has lost, and reports lost deletions and undeletions until an operator has repeated them.
  *
  * Operations still make their own comparison (rows/outdated.ts), because they do not wait for this job.
  *
@@ -8,11 +8,13 @@
  */
 import * as v from 'valibot';
 import { reasonOf } from '../../backup/files.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { dueKey, jobIds, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { continuePass } from '../jobs/pass.ts';
+import { hostedTenants } from '../nodes/tenants.ts';
 import { parseRow } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -27,6 +29,7 @@ import { requireStillDeleted } from '../rows/outdated.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { hasLostDeletion, lostDeletionReason, recordMissedCreation } from './missed.ts';
+import { needsRecord, recordIfLost } from './unrecorded.ts';
 
 const checksAtOnce = 4;
 /** With more failures than this, the next pass checks all tenants again. */
@@ -36,6 +39,9 @@ const keptFailuresMax = 100;
  * successor off the deleted tenants.
  */
 const prefixes = [tenantKey(''), deletedKey('')];
+
+/** The positions of the groups on the nodes. They come first, before a sign-up takes a lost tenant's name. */
+const hostedPrefix = '-';
 
 const progressSchema = v.object({
   after: v.string(),
@@ -47,10 +53,13 @@ const progressSchema = v.object({
 });
 const start: v.InferOutput<typeof progressSchema> = { after: '', paused: [], failed: [] };
 
+/** The row that schedules the job. */
+export const recheckJob = () =>
+  [dueKey(jobTimeMs(), jobIds.recheck), JSON.stringify(start)] as const;
+
 /** Schedules the job. Throws RegistryError. */
 export async function requestRecheck(context: ControlContext): Promise<void> {
-  const put = [[dueKey(jobTimeMs(), jobIds.recheck), JSON.stringify(start)]] as const;
-  await commit(context, { unchanged: [], put, drop: [] });
+  await commit(context, { unchanged: [], put: [recheckJob()], drop: [] });
 }
 
 export const recheckReconciler: Reconciler = {
@@ -82,10 +91,17 @@ export const recheckReconciler: Reconciler = {
   },
 };
 
-/** Yields the key of each record after `position`. A position is the index of a prefix, followed by a key. */
+/**
+ * Yields the key of each record after `position`. A position is the index of a prefix, followed by a key. A group that
+ * may lack a record is represented by the key that it would have as a deleted tenant.
+ */
 async function* recordsAfter(context: ControlContext, position: string) {
+  const isSearching = position === '' || position.startsWith(hostedPrefix);
+  const ids = isSearching ? await hostedTenants(context.env) : [];
+  for (const id of ids.filter(needsRecord))
+    if (hostedPrefix + id > position) yield { position: hostedPrefix + id, task: deletedKey(id) };
   for (const [index, prefix] of prefixes.entries()) {
-    if (index < Number(position.slice(0, 1))) continue;
+    if (!isSearching && index < Number(position.slice(0, 1))) continue;
     const from = position.startsWith(`${index}`) ? keyAfter(position.slice(1)) : prefix;
     for await (const rows of scanRows(context, from, prefixEnd(prefix)))
       for (const { key } of rows) yield { position: `${index}${key}`, task: key };
@@ -98,7 +114,11 @@ async function* recordsAfter(context: ControlContext, position: string) {
  */
 async function recheck(context: ControlContext, key: string): Promise<void> {
   const record = await readRecord(context, key);
-  if (record === null) return;
+  if (record === null) {
+    const id = key.slice(deletedKey('').length) as TenantId;
+    if (key === deletedKey(id) && needsRecord(id)) await recordIfLost(context, id);
+    return;
+  }
   const { name, state } = record.tenant;
   if (state === 'deleted') return requireStillDeleted(context, record);
   if (state === 'creating') return recordMissedCreation(context, record);

@@ -59,6 +59,7 @@ import {
 import { writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
 import { usedKey } from '../rows/used.ts';
+import { needsRecord, recordIfLost } from '../tenants/unrecorded.ts';
 import { counterWrites, noWrites } from './daily.ts';
 import { registryFindsLeader } from './leader-check.ts';
 import { relistImplicit } from './relist.ts';
@@ -90,6 +91,10 @@ export async function reportUsage(env: ControlEnv, report: MemberReport): Promis
     const isHidden =
       mayBeImplicit(rest) && !(await read(tenantKey(name))) && (await read(retiredKey(name)));
     if (isHidden && (await relistImplicit(context, name))) read = await readAhead(context, keys);
+    if (usage && needsRecord(id) && (await readStored(read, usage)) === null) {
+      await recordIfLost(context, id as TenantId);
+      read = await readAhead(context, keys);
+    }
     const counting = counterWrites(context, read, { id, name, bytes, days });
     // An invalid usage row must not hold back the state, which backups need.
     const writes = await counting.catch(() => noWrites);
