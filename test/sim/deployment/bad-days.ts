@@ -14,6 +14,8 @@ import { checkOnRunningNodes } from './placement.ts';
 import { checkServes } from './recovery.ts';
 import { type Run, Violation } from './run.ts';
 
+const quotaBytes = 50_000_000;
+
 /** Each of these gives the name to a new group. They must succeed at the first attempt. The last two delete the tenant first. */
 function waysToRenew(run: Run, name: string, backup: string): (() => Promise<Action>)[] {
   const take = (path: string, body: Record<string, unknown>) =>
@@ -75,20 +77,22 @@ export async function restoreWithoutNode(run: Run, name: string): Promise<void> 
 }
 
 /**
- * The registry is recovered from a member that has only the first entries of an undeletion and a replacement. The
+ * The registry is recovered from a member that has only the first entries of an undeletion, a replacement and a sign-up. The
  * ledger does not follow these tenants, because it takes every change of the registry as final.
  */
 export async function recoverLaggingRegistry(run: Run): Promise<void> {
   const { fleet, random } = run;
-  const [undone, swapped] = ['undone', 'swapped'].map((name) => name + run.uniqueNumber()) as [
-    string,
-    string,
-  ];
+  const [undone, swapped, reused] = ['undone', 'swapped', 'reused'].map(
+    (name) => name + run.uniqueNumber(),
+  ) as [string, string, string];
   const put = (name: string, value: number) => run.insist('PUT', `/t/${name}/v1/kv/k`, value);
   for (const name of [undone, swapped])
     await run.insist('PUT', pathOf(name), {}).then(() => put(name, 1));
   const { id } = (await run.insist('GET', pathOf(undone))).json;
-  let successor = '';
+  // The name's next tenant gets a generated ID, which only its record leads to.
+  await run.insist('PUT', pathOf(reused), {});
+  await run.insist('DELETE', `${pathOf(reused)}?purge=1`);
+  let [successor, signedUp] = ['', ''];
   const changes = [
     async () => {
       await run.insist('DELETE', pathOf(undone));
@@ -99,8 +103,13 @@ export async function recoverLaggingRegistry(run: Run): Promise<void> {
       successor = (await run.insist('POST', `${pathOf(swapped)}/replace`, {})).json.id;
       await put(swapped, 2);
     },
+    async () => {
+      signedUp = (await run.insist('PUT', pathOf(reused), {})).json.id;
+      await run.insist('PATCH', pathOf(reused), { quota_bytes: quotaBytes });
+      await put(reused, 2);
+    },
   ];
-  if (run.isLong && run.chance(0.5)) changes.reverse();
+  if (run.isLong) changes.push(...changes.splice(0, random.integer(0, 2)));
   await loseRegistryEntries(run, run.isLong ? random.integer(0, 6) : 1, async () => {
     for (const change of changes) await change();
   });
@@ -114,12 +123,39 @@ export async function recoverLaggingRegistry(run: Run): Promise<void> {
   const jobs = JSON.stringify((await run.insist('GET', '/admin/jobs')).json);
   if (jobs.includes('undelete or purge it'))
     await run.insist('POST', `${pathOf(undone)}/undelete`, { id });
-  for (const name of [undone, swapped]) {
+  const found = await run.insist('GET', pathOf(reused));
+  if (found.json.id !== signedUp || found.json.state !== 'active')
+    throw new Violation(`the recovered registry has not found ${signedUp}: ${found.text}`);
+  const quota = fleet.newestOf(signedUp)?.settings.current?.quotaBytes;
+  if (Number(quota) !== quotaBytes)
+    throw new Violation(`the recovered registry has overwritten the quota of ${signedUp}`);
+  await raceSignUps(run, `fresh${run.uniqueNumber()}`);
+  for (const name of [undone, swapped, reused]) {
     const { json, text } = await run.insist('GET', `/t/${name}/v1/kv/k`);
     if (json.value !== '2')
       throw new Violation(`a recovery of the registry has lost a write: ${text}`);
     await run.insist('DELETE', `${pathOf(name)}?purge=1`);
   }
+}
+
+/** Call this on a recovered registry. One of two sign-ups gets the name, and not as its ID. */
+async function raceSignUps(run: Run, name: string): Promise<void> {
+  const signUp = async (key: string) => {
+    const headers = { authorization: 'Bearer secret', 'kv-creation-key': key.repeat(16) };
+    const init = { method: 'PUT', headers, body: '{}' };
+    for (let attempts = 1; ; attempts += 1) {
+      const { exchange } = await run.exchange(`https://quorate${pathOf(name)}`, init);
+      if (exchange.status < 500 || attempts === 4) return exchange;
+      await run.fleet.sleep(10_000);
+    }
+  };
+  const both = await Promise.all(['a', 'b'].map(signUp));
+  const [won, lost] = both.sort((a, b) => a.status - b.status);
+  if (won?.status !== 201 || lost?.json.code !== 'tenant-exists')
+    throw new Violation(`a name did not go to exactly one sign-up:\n${won?.text}\n${lost?.text}`);
+  if ((won.json.origin ?? won.json).id === name)
+    throw new Violation(`a recovered registry has used a name as an ID: ${won.text}`);
+  await run.insist('DELETE', `${pathOf(name)}?purge=1`);
 }
 
 /** Only the first `kept` entries of `work` reach the survivor, and then the other members lose their data. */

@@ -63,6 +63,7 @@ export interface Action extends Exchange {
   readonly effect: 'take' | 'free' | 'suspend';
   /** The file that a restore reads. */
   readonly backup: string | undefined;
+  readonly empties?: boolean;
 }
 
 export interface NameState {

@@ -15,6 +15,7 @@ import {
 import { ownerOf } from '../../../src/backup/saved.ts';
 import {
   type Access,
+  type Action,
   type Exchange,
   isLinearizable,
   type Ledger,
@@ -33,6 +34,7 @@ export function checkSafety(ledger: Ledger): void {
     checkName(ledger, name);
     for (const id of ledger.idsOf(name)) checkKeys(ledger, id);
   }
+  for (const action of ledger.actions) if (action.empties) checkFloor(ledger, action);
   for (const access of [...ledger.accesses, ...ledger.admissions]) {
     if (access.outcome === 'ok') checkAdmission(ledger, access);
     else checkRefusal(ledger, access);
@@ -158,6 +160,15 @@ function checkName(ledger: Ledger, name: string): void {
 }
 
 const isFinished = ({ outcome, status }: Exchange) => outcome === 'ok' && status !== 202;
+
+/** An emptied tenant uses no revision of its predecessor again, or an old fence would work. */
+function checkFloor(ledger: Ledger, { outcome, json }: Action): void {
+  if (outcome !== 'ok' || !json.replaced) return;
+  const repeated = ledger
+    .servedBy(json.id)
+    .find(({ written, revision }) => written !== undefined && revision <= json.replaced.revision);
+  if (repeated) throw new Violation(`an emptied tenant has repeated a revision: ${repeated.text}`);
+}
 
 /** A copy has its source's keys at some revision within the bounds. */
 interface Source {
