@@ -78,7 +78,7 @@ app.use('/my/*', onlyThisSite, (c, next) =>
   jwt({ secret: c.env.SESSION_SECRET, alg: 'HS256', cookie: 'session' })(c, next),
 );
 
-/** Once the operator has given a tenant a label, `create` throws, and the error has the tenant. */
+/** If the customer has signed up before, `create` throws, and the error has the tenant. */
 function existingTenant(error: unknown): Tenant {
   if (error instanceof QuorateError && error.code === 'tenant-exists' && error.details.tenant)
     return error.details.tenant as Tenant;

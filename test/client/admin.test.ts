@@ -21,6 +21,31 @@ it('repeats a creation until the tenant serves, and reports unfinished work', as
   expect(await tenants.create('acme')).toEqual({ ...acme, pending: true });
 });
 
+it('sends one creation key for each call, and none with ifNotExists', async () => {
+  const keys: (string | null)[] = [];
+  const fetch = async (_: string, init: RequestInit) => {
+    const responder =
+      keys.push(new Headers(init.headers).get('kv-creation-key')) === 1 ? lost : json(acme, 201);
+    return responder(undefined as never);
+  };
+  const { tenants } = connectAdmin({ fetch });
+  await tenants.create('acme');
+  await tenants.create('acme');
+  await tenants.create('acme', {}, { ifNotExists: true });
+  const key = expect.stringMatching(/^[\w-]{16,64}$/);
+  expect(keys).toEqual([key, keys[0], key, null]);
+  expect(keys[2]).not.toBe(keys[0]);
+});
+
+it('throws if a server of 0.12.0 reports an existing tenant', async () => {
+  const exists = { code: 'tenant-exists', details: { tenant: acme } };
+  const { tenants } = adminWith(json(acme));
+  await expect(tenants.create('acme')).rejects.toMatchObject({ ...exists, outcome: 'not-applied' });
+  expect(await tenants.create('acme', {}, { ifNotExists: true })).toMatchObject(acme);
+  const retried = adminWith(lost, json(acme)).tenants.create('acme');
+  await expect(retried).rejects.toMatchObject({ ...exists, outcome: 'unknown' });
+});
+
 it('repeats no other write whose outcome is unknown', async () => {
   const { tenants, tokens, urls } = adminWith(lost);
   const unknown = { outcome: 'unknown', retryable: false };
