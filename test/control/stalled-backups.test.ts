@@ -119,6 +119,7 @@ scenario(
       expect(fleet.bucket.names('acme/')).toEqual([
         expect.stringContaining(`.r${revision}.`),
         misdated,
+        expect.stringContaining(`${misdated}.before-`),
       ]);
     }
     expect(console.warn).toHaveBeenCalledWith(

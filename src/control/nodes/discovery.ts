@@ -67,7 +67,7 @@ export async function* searchNodes(context: ControlContext, after = ''): AsyncGe
 /** The registry knows a name if it has any of these rows. */
 const keysOf = (id: TenantId) => [implicitKey(id), tenantKey(id), retiredKey(id)];
 
-async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
+export async function discoverImplicit(context: ControlContext, id: TenantId): Promise<void> {
   const keys = keysOf(id);
   for (const key of keys) if ((await readRow(context, key)) !== null) return;
   const report = await reportOfImplicit(context.env, id);

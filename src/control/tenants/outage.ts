@@ -6,7 +6,7 @@
  * See docs/decisions/names.md#terms for the terms first ID and retired.
  */
 
-import { isInherited } from '../../common/cluster/node-list.ts';
+import { furtherSlots, isInherited } from '../../common/cluster/node-list.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../common/gen/peer_pb.js';
 import { isScratchName } from '../../common/protocol/drill.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
@@ -104,7 +104,9 @@ const retireInOutage = (context: ControlContext, name: string, outage: Outage) =
  */
 export async function retireGuessedId(context: ControlContext, { name, id }: Tenant) {
   if (id === name || !configOf(context.env).openTenants || isScratchName(name)) return false;
-  await retireFirstId(context, name, foundingSlots).catch(asNotReady);
+  // After a rebuild, one node has all founding slots, and routers must find a tombstone while it is down.
+  const slots = [...foundingSlots, ...furtherSlots(context.env)];
+  await retireFirstId(context, name, slots).catch(asNotReady);
   return true;
 }
 

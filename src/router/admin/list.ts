@@ -94,7 +94,7 @@ export async function listTenants(
   query: QueryOf<typeof tenantsQuery>,
 ): Promise<Response> {
   const discovers = original.request.headers.get('prefer') === 'discover';
-  if (discovers) await Array.fromAsync(searchNodes(original));
+  if (discovers) for await (const _position of searchNodes(original));
   const call = await withUnreachableNodes(discovers ? withOwnDeadline(original) : original);
   if (query.sort !== null || query.attention) return overview(call, query);
   if (query.cursor?.includes('.')) throw new Refusal('bad-request', cursorMismatch);
