@@ -184,7 +184,9 @@ test.for([true, false])(
     if (!works) site.bucket.before = () => Promise.reject(new Error('down'));
     await site.world.pass((works ? 25 : 31) * hour);
     expect(site.bucket.names('acme/').join().includes(`.r${revision}.`)).toBe(works);
-    expect(site.registryKeys('deleted/')).toEqual([]);
+    expect(site.group('acme').status(1).born).toBe(false);
+    // The record waits for the purge's marker.
+    expect(site.registryKeys('deleted/')).toEqual(works ? [] : ['deleted/acme']);
   },
 );
 
