@@ -289,7 +289,7 @@ test("the client names a customer's copies, purges them by ID, and erases", asyn
       pending: false,
       copies: [first],
     });
-    await expect(tenants.erase('acme' as never)).rejects.toThrow('{ id }');
+    await expect(tenants.erase('acme' as never)).rejects.toThrow('it accepts id');
     expect(await tenants.erase({ id })).toMatchObject({ ...complete, purged: [first] });
   };
   await site.world.settle(steps());
