@@ -5,8 +5,8 @@ const bugs: readonly Mutant[] = [
   {
     bug: 'a first attempt names a turn',
     within: 'Turns.commit',
-    find: 'this.response ?',
-    replace: 'true ?',
+    find: 'return response ?',
+    replace: 'return true ?',
     foundBy: 'calls without a conflict ask for no turn',
   },
   {
