@@ -15,6 +15,20 @@ export type ClientEvent =
       /** Why the last attempt failed. */
       readonly error: QuorateError;
     }
+  /** A call of a procedure has waited at the leader for a busy key, or the leader has declined it. */
+  | {
+      readonly type: 'procedure';
+      /** The procedure's name. */
+      readonly name: string;
+      /** After `declined`, the client asks again, runs the function itself, or throws. */
+      readonly state: 'waited' | 'declined';
+      /** Why, such as `conflict`, `metadata` or `busy`. The metrics have the same labels. */
+      readonly cause: string;
+      /** The busy key, or the start of the busy range. */
+      readonly key?: string | undefined;
+      /** How long a call that has waited was at the leader, in milliseconds. */
+      readonly ms?: number;
+    }
   /** A call has to wait, because `concurrency` calls are in flight. */
   | {
       readonly type: 'queued';

@@ -39,6 +39,7 @@ export class Timers {
   private timerAt = 0;
   /** When each pause in progress ends. */
   private readonly pauses = new Set<{ readonly at: number }>();
+  private event: Promise<void> | null = null;
   private firedAt = Number.NEGATIVE_INFINITY;
   private chained = 0;
   private catchingUp: Promise<void> | null = null;
@@ -80,6 +81,26 @@ export class Timers {
         this.fired(resolve);
       }, ms),
     );
+  }
+
+  /**
+   * Implements `Platform.nextEvent`. I/O waits for pending writes, and local workerd can serve a whole call before it
+   * runs a timer, so the first of the two counts.
+   */
+  nextEvent(awaitIo: () => Promise<void>): Promise<void> {
+    this.event ??= new Promise((resolve) => {
+      const pause = { at: this.host.now() };
+      const end = () => {
+        if (!this.pauses.delete(pause)) return;
+        clearTimeout(timer);
+        this.event = null;
+        resolve();
+      };
+      this.pauses.add(pause);
+      const timer = setTimeout(end);
+      awaitIo().then(end, end);
+    });
+    return this.event;
   }
 
   /** Whether a timer or a pause may be holding the clock back. */

@@ -181,6 +181,13 @@ const peerCounts = [
   ['sent_failures_total', 'Requests to a peer that received no response.', 'To', 'failures'],
 ] as const;
 
+const procedureCounts = [
+  ['calls', 'Calls of a procedure that this member has received as the leader.', undefined],
+  ['runs', "Runs of a procedure's function at this member.", undefined],
+  ['waits', "Runs that were repeated because a procedure's keys were busy.", 'cause'],
+  ['declines', 'Calls of a procedure that this member has not completed.', 'reason'],
+] as const;
+
 const requestKinds = ['client', 'peer', 'birth', 'status', 'watch'] as const;
 
 /** `labelsOf` returns the labels that distinguish the members. */
@@ -208,6 +215,7 @@ export function memberMetrics(
     families('counter', [...etcdTotals, ...ownMemberTotals], ({ counters }) => counters.totals),
     families('counter', ownTotals, ({ counters }) => counters),
     requests(members, labelsOf),
+    procedureMetrics(members, labelsOf),
     peerMetrics(members, labelsOf),
   ].join('');
 }
@@ -234,6 +242,30 @@ function requests(members: readonly MemberStatus[], labelsOf: (member: MemberSta
   );
   const help = 'Billable requests received by this Durable Object.';
   return family('quorate_member_requests_total', 'counter', help, samples);
+}
+
+function procedureMetrics(
+  members: readonly MemberStatus[],
+  labelsOf: (member: MemberStatus) => Labels,
+) {
+  const all = members.flatMap((member) =>
+    Object.entries(member.metrics?.procedures ?? {}).map(([procedure, counts]) => ({
+      labels: { ...labelsOf(member), procedure },
+      counts,
+    })),
+  );
+  const families = procedureCounts.map(([name, help, label]) => {
+    const samples = all.flatMap(({ labels, counts }): Sample[] =>
+      label === undefined
+        ? [[labels, counts[name]]]
+        : Object.entries(counts[name]).map(([value, count]) => [
+            { ...labels, [label]: value },
+            count,
+          ]),
+    );
+    return family(`quorate_member_procedure_${name}_total`, 'counter', help, samples);
+  });
+  return families.join('');
 }
 
 function peerMetrics(members: readonly MemberStatus[], labelsOf: (member: MemberStatus) => Labels) {

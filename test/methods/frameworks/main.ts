@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { after, test } from 'node:test';
@@ -144,6 +144,57 @@ async function serve(cwd: string, script: 'start' | 'preview'): Promise<void> {
   });
 }
 
+/** Adds a procedure at /add to the template's Worker. Each `save` gives `RaftNode` a new class. */
+function withProcedure(source: string, save: number): string {
+  const added = `import { procedure } from 'quorate/client';
+    import { openTenant, withProcedures } from 'quorate/worker';
+    const add = procedure('add', async (tx) => {
+      const sum = Number((await tx.get('sum'))?.text() ?? 0) + 1;
+      tx.put('sum', sum);
+      return sum;
+    });
+    export class RaftNode extends withProcedures(add) { save = ${save}; }`;
+  return source
+    .replace("export { RaftNode } from 'quorate/worker';", added)
+    .replace(
+      'fetch(request, env, ctx) {',
+      "$& if (request.url.endsWith('/add')) return add(openTenant(env, 'default')).then((sum) => Response.json(sum));",
+    );
+}
+
+async function saveWhileBusy(project: string): Promise<void> {
+  const [file, url] = [join(project, 'worker.ts'), `http://localhost:${await freePort()}`];
+  const source = readFileSync(file, 'utf8');
+  writeFileSync(file, withProcedure(source, 0));
+  const sums: number[] = [];
+  let isSaving = true;
+  const add = async () => {
+    const response = await fetch(`${url}/add`);
+    assert.equal(response.status, 200, await response.clone().text());
+    sums.push(Number(await response.text()));
+  };
+  const keepAdding = async () => {
+    while (isSaving) await add();
+  };
+  const keepSaving = async () => {
+    for (let save = 1; isSaving && save <= 12; save++) {
+      writeFileSync(file, withProcedure(source, save));
+      await sleep(1_500);
+    }
+  };
+  await withServer(project, 'start', url, async () => {
+    await add();
+    const stop = () => (isSaving = false);
+    await Promise.all([keepSaving().then(stop), ...Array.from({ length: 4 }, keepAdding)]).finally(
+      stop,
+    );
+    assert.deepEqual(
+      sums.toSorted((a, b) => a - b),
+      sums.map((_, at) => at + 1),
+    );
+  }).finally(() => writeFileSync(file, source));
+}
+
 /** pnpm fails on an install script that it has no rule for, and Yarn installs no peers. */
 function expectPortable(project: string): void {
   const read = (file: string) => JSON.parse(readFileSync(join(project, file), 'utf8'));
@@ -189,6 +240,10 @@ for (const name of chosen.length > 0 ? chosen : readdirSync(join(root, 'examples
     await step('checks its types', () => npmRun('check'));
     await step('passes its test', async () => assert.match(await npmRun('test'), /pass 2\b/));
     await step('shows a live counter in development', () => serve(project, 'start'));
+    if (name === 'react-router')
+      await step('loses no call of a procedure while a file is saved', () =>
+        saveWhileBusy(project),
+      );
     await step('shows a live counter from its build, also after a restart', () =>
       serve(project, 'preview'),
     );

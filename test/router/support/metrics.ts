@@ -21,6 +21,7 @@ export function memberOf(
     quotaBytes: 2_000_000,
     watchesBehind: 1,
     waitingTransactions: 0,
+    procedures: { buy: { calls: 3, runs: 5, waits: { conflict: 2 }, declines: { threw: 1 } } },
     peers: [
       {
         memberId: '255',

@@ -1,6 +1,7 @@
 /** Runs the random callbacks as procedures, at leaders that may lack them. */
 import { type Client, type Duration, procedure } from '../../../../client/index.ts';
-import type { Planner } from '../../../../src/common/protocol/procedures.ts';
+import type { Planner, View } from '../../../../src/common/protocol/procedures.ts';
+import { bytesEqual } from '../../../../src/common/util/bytes.ts';
 import { baseRulesVersion } from '../../../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../../../src/node-do/platform.ts';
 import { plannersOf } from '../../../../src/router/procedures/planners.ts';
@@ -18,18 +19,31 @@ let isAtLeader = false;
 
 const oldCode = { ...thisCode, rules: baseRulesVersion };
 
+/** Records which kinds of pending key the lists meet. */
+function recording(run: Run, view: View): View {
+  const read: View['read'] = (range) => {
+    const page = view.read(range);
+    for (const key of range.rangeEnd.length > 0 ? page.pending : []) {
+      const isListed = page.kvs.some((kv) => bytesEqual(kv.key, key));
+      run.events.add(`list of a pending ${isListed ? 'put' : 'delete'}`);
+    }
+    return page;
+  };
+  return { revision: view.revision, read, readMetadata: view.readMetadata.bind(view) };
+}
+
 /** The versions of a group's members. An old one has the last release's rules, and lacks the procedure. */
 export class Versions {
   private readonly group: Cluster;
   private readonly old = new Set<number>();
 
-  constructor(group: Cluster) {
+  constructor(run: Run, group: Cluster) {
     this.group = group;
     works.clear();
     group.codeOf = (slot) => (this.old.has(slot) ? oldCode : thisCode);
     const atLeader: Planner = (call, view) => {
       isAtLeader = true;
-      const planned = planner(call, view);
+      const planned = planner(call, recording(run, view));
       isAtLeader = false;
       return planned;
     };

@@ -14,6 +14,8 @@ export interface Mix {
   readonly deletes: number;
   /** The share of calls that are procedures. */
   readonly procedures: number;
+  /** Whether many calls arrive together, so that procedures list each other's pending writes. */
+  readonly isCrowded: boolean;
 }
 
 /** Makes random calls of `tx`, and records each in `steps` with its result. */

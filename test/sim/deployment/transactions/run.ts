@@ -40,7 +40,7 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
 
   const recorded: Recorded[] = [];
   if (run.chance(0.35)) await addBallast(run, clientOf(run, name, 0), recorded);
-  const versions = new Versions(fleet.group(name));
+  const versions = new Versions(run, fleet.group(name));
   const changeVersion = async () => versions.change(random.integer(1, 3));
   const hasMixedVersions = run.chance(0.3);
   if (hasMixedVersions) await changeVersion();
@@ -54,20 +54,26 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
     hasMixedVersions && repeat(20_000, changeVersion),
   ];
   const lossRate = random.pick([0, 0.03, 0.15]);
+  const isCrowded = run.chance(0.5);
   const mix = {
-    lists: random.pick([0.1, 0.4, 1, 1]),
+    lists: random.pick(isCrowded ? [0.7, 1] : [0.1, 0.4, 1, 1]),
     deletes: random.pick([0.2, 0.5]),
-    procedures: random.pick([0, 0.3, 0.9]),
+    procedures: isCrowded ? 0.95 : random.pick([0, 0.3, 0.9]),
+    isCrowded,
   };
   const call: typeof transact = (...given) =>
     (run.chance(mix.procedures) ? callProcedure : transact)(...given);
   const clients = Array.from({ length: random.integer(2, 5) }, async () => {
     const db = clientOf(run, name, lossRate);
-    for (let count = 0; count < (run.isLong ? 40 : 15); count++) {
+    const rounds = (run.isLong ? 40 : 15) / (isCrowded ? 3 : 1);
+    for (let count = 0; count < rounds; count++) {
       // Calls that arrive together read each other's pending writes, or conflict.
-      const together = Array.from({ length: run.chance(0.1) ? 4 : 1 }, () =>
-        (run.chance(0.15) ? get : call)(run, db, recorded, mix),
-      );
+      const size = isCrowded ? random.integer(4, 12) : run.chance(0.1) ? 4 : 1;
+      const together = Array.from({ length: size }, async () => {
+        if (isCrowded) await fleet.sleep(random.pick([0, 0, 2, 10, 40]));
+        const other = run.chance(0.5) ? get : write;
+        await (run.chance(0.25) ? other : call)(run, db, recorded, mix);
+      });
       await Promise.all(together);
       await fleet.sleep(random.pick([0, 0, 50, 300, 2_000]));
     }
@@ -127,7 +133,7 @@ async function resendLate(run: Run, name: string, work: (db: Client) => Promise<
  */
 function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Client {
   let cutUntilMs = 0;
-  // Such a client behaves like one of version 0.11.0.
+  // A gateway may drop the request for a turn.
   const dropsTurns = run.chance(0.2);
   const fetch = async (url: string, init: RequestInit) => {
     if (outageMs > 0 && cutUntilMs === 0 && new Headers(init.headers).has('idempotency-key')) {
@@ -166,6 +172,7 @@ function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Clien
       onEvent(event) {
         const [reason] = /changed|expired|compacted/.exec(Object(event).error?.message) ?? [];
         if (reason) run.events.add(`restart: ${reason}`);
+        if (event.type === 'procedure') run.events.add(`procedure ${event.state}: ${event.cause}`);
       },
     },
   );
@@ -183,6 +190,20 @@ async function get(run: Run, db: Client, recorded: Recorded[]): Promise<void> {
     attempt.steps = [getStep(key, item)];
     attempt.completed = run.ledger.now();
   }, expected);
+}
+
+/** A write without comparisons, which no procedure can predict. */
+async function write(run: Run, db: Client, recorded: Recorded[], mix: Mix): Promise<void> {
+  const [attempt, key] = [begin(run, recorded), run.random.pick(keys)];
+  const value = String(run.uniqueNumber());
+  const ttlMs = run.random.pick([0, 0, 100, 300]) || undefined;
+  const isDelete = run.chance(mix.deletes);
+  attempt.steps = [isDelete ? { type: 'delete', key } : { type: 'put', key, value, ttlMs }];
+  const put = { type: 'put', key, value, ...(ttlMs && { ttl: `${ttlMs}ms` as const }) } as const;
+  const receipt = { type: 'put', key: receipts + attempt.name, value: '1' } as const;
+  const then = [isDelete ? ({ type: 'delete', key } as const) : put, receipt];
+  const error = await db.txn({ then }, { once: run.chance(0.5) }).then(() => undefined, expected);
+  end(run, attempt, true, error);
 }
 
 async function transact(

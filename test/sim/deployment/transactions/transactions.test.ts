@@ -22,6 +22,7 @@ test('simulated transactions are strictly serializable', {
     ...['precondition-failed', 'late resend ok', 'resend-too-late', 'packed responses'],
     ...['turn held', 'long list', 'procedure at the leader', 'procedure in its caller'],
     ...['procedure run again', 'resent procedure: result', 'resent procedure: declined'],
+    ...['list of a pending put', 'list of a pending delete', 'procedure waited: conflict'],
   ];
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });
