@@ -1,6 +1,6 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [rush] [customers] [marginal] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [rush] [booking] [customers] [marginal] [prices]
  * By default, it runs the first three parts.
  */
 
@@ -11,6 +11,7 @@ import { median } from '../support/statistics.ts';
 import { applications } from './applications.ts';
 import type { Bill } from './bill.ts';
 import { bindingRows, measureBinding } from './binding.ts';
+import { hotels, measureBookings } from './booking.ts';
 import { origins } from './cloud.ts';
 import { customerRows, marginalRows, measureCustomers, measureMarginal } from './customers.ts';
 import { measureFlood, measureHighestRate, measureSteadyLoad, type Setup } from './measurements.ts';
@@ -160,6 +161,16 @@ async function printRush(): Promise<void> {
   execFileSync(process.execPath, [join(import.meta.dirname, 'rush-cpu.ts')], { stdio: 'inherit' });
 }
 
+async function printBookings(): Promise<void> {
+  await printTable(['300 bookings', 'Failed', 'Calls a second'], hotels, async ({ deployment }) => {
+    const { failed, perSecond } = await measureBookings(deployment);
+    return [failed, Math.round(perSecond)];
+  });
+  execFileSync(process.execPath, [join(import.meta.dirname, 'booking-cpu.ts')], {
+    stdio: 'inherit',
+  });
+}
+
 const parts: Record<string, () => Promise<void>> = {
   steady: () =>
     printTable(
@@ -211,10 +222,9 @@ const parts: Record<string, () => Promise<void>> = {
       billCells(await measurePrice(workload)),
     ),
   rush: printRush,
+  booking: printBookings,
   customers: printCustomers,
   marginal: printMarginal,
-  // Earlier versions printed the prices with wakes separately.
-  waking: printMarginal,
   async prices() {
     const cellsOf = async (workload: Workload) => billCells(await measurePrice(workload));
     const monthly = [...billHeadings, 'Dollars per month'];
