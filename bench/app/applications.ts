@@ -20,7 +20,7 @@ const onQuorate = (
 ) => ({
   bundle,
   classes: { RAFT_NODE: 'RaftNode' },
-  vars: { ...vars, API_TOKEN: token },
+  vars: { ...vars, QUORATE_API_TOKEN: token },
   tenants,
 });
 

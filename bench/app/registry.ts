@@ -22,7 +22,7 @@ export class ManyTenants extends Cloud {
   /** `members` is the code of the Durable Objects. */
   constructor(bucket = new Bucket(), members: Bundle = quorate) {
     const vars = {
-      API_TOKEN: 'secret',
+      QUORATE_API_TOKEN: 'secret',
       LOCATION_HINTS: '1=weur,2=eeur,3=enam',
       BACKUP_EVERY: '24h',
       // Followers would triple the benchmark's CPU time.

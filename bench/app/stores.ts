@@ -20,7 +20,7 @@ interface Bindings {
 }
 
 const defaults = {
-  API_TOKEN: 'secret',
+  QUORATE_API_TOKEN: 'secret',
   BACKUP_EVERY: '1d',
   BACKUP_KEEP: '7 daily, 4 weekly',
   BACKUP_SECRET: 'hush',

@@ -24,7 +24,8 @@ const { default: workerdPath } = createRequire(import.meta.url)('workerd') as { 
 function configOf(variables: Variables, { date, flags }: Compatibility): string {
   const quote = JSON.stringify;
   const bindings = Object.keys(variables).map(
-    (name) => `(name = ${quote(name)}, fromEnvironment = ${quote(`QUORATE_${name}`)}),`,
+    (name) =>
+      `(name = ${quote(name.replace(/^(QUORATE_)?/, 'QUORATE_'))}, fromEnvironment = ${quote(`QUORATE_${name}`)}),`,
   );
   return `using Workerd = import "/workerd/workerd.capnp";
 const config :Workerd.Config = (

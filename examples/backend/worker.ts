@@ -40,7 +40,7 @@ const adminOf = (env: QuorateEnv) => connectAdmin(openStore(env));
 
 const app = new Hono<Env>();
 
-/** Quorate's console and HTTP API, for the operator. They require API_TOKEN. */
+/** Quorate's console and HTTP API, for the operator. They require QUORATE_API_TOKEN. */
 const quorate = serviceAt('/quorate');
 app.all('/quorate/*', (c) => quorate.fetch(c.req.raw, c.env, c.executionCtx));
 

@@ -39,6 +39,8 @@ export interface Credentials {
   readonly untilMs?: number;
   /** Set if the application has limited the client with a grant. Its sockets are closed at this time. */
   readonly grantEndsMs?: number;
+  /** The client's grant lacks `history: true`. The router enforces that (hidden-history.ts). */
+  readonly hidesHistory?: boolean;
   /** When the API token expires, in milliseconds since the epoch. Members don't check that. */
   readonly tokenExpiresMs?: number | undefined;
   /** The client's address, for requests that are audited. */

@@ -35,6 +35,8 @@ export interface Grant {
   readonly scope: 'read' | 'write' | 'admin';
   readonly prefixes: readonly string[] | undefined;
   readonly user: string | undefined;
+  /** As it was given. The scope `admin` shows the history too. */
+  readonly history: boolean;
   readonly ttlMs: number;
 }
 

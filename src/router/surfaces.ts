@@ -6,6 +6,7 @@
 import { GrpcCode } from '../common/protocol/errors.ts';
 import { tenantPattern, tenantRule } from '../common/protocol/member.ts';
 import { configOf } from '../common/settings/config.ts';
+import { ignoredAccessAdvice } from '../common/settings/variable-names.ts';
 import { RegistryError } from '../control/registry.ts';
 import type { RouterEnv } from './env.ts';
 import { gatewayError } from './etcd/errors.ts';
@@ -35,14 +36,17 @@ export interface Surface {
   readonly registryUnavailable: (fault: RegistryError) => Response;
 }
 
+const credentialsAdvice = () => ignoredAccessAdvice(/^(API_TOKEN|OPEN_DEFAULT|JWT_KEYS)$/);
+const tenantsAdvice = () => ignoredAccessAdvice(/^OPEN_TENANTS$/);
+
 export const etcdSurface: Surface = {
   name: 'v3',
   options: preflight,
   finish: (response) => response,
-  unauthenticated: (_, reason) => {
+  unauthenticated: (_, reason = credentialsAdvice().slice('. '.length)) => {
     // etcd's clients compare the message, so the reason goes into a header (RFC 6750).
     const response = gatewayError(GrpcCode.Unauthenticated, 'etcdserver: invalid auth token');
-    if (reason === undefined) return response;
+    if (reason === '') return response;
     const description = reason
       .slice(0, 500)
       .replace(/"/g, "'")
@@ -54,7 +58,10 @@ export const etcdSurface: Surface = {
   denied: (reason) => gatewayError(GrpcCode.PermissionDenied, `quorate: ${reason}`),
   noSuchTenant: ({ id, name: tenant }) =>
     id !== undefined || tenantPattern.test(tenant)
-      ? gatewayError(GrpcCode.NotFound, `quorate: tenant "${id ?? tenant}" not found`)
+      ? gatewayError(
+          GrpcCode.NotFound,
+          `quorate: tenant "${id ?? tenant}" not found${tenantsAdvice()}`,
+        )
       : gatewayError(
           GrpcCode.InvalidArgument,
           `quorate: invalid tenant name "${tenant}": ${tenantRule}`,
@@ -83,8 +90,8 @@ const restSurface: Surface = {
     return problem(
       'unauthenticated',
       apiToken
-        ? 'send a valid token in the header Authorization: Bearer'
-        : `this deployment has no token yet: set the secret ${tokenName} and send it as Authorization: Bearer, or set ${openName}="true" to allow anonymous access${isUnconfiguredClone ? localRemedy : ''}`,
+        ? `send a valid token in the header Authorization: Bearer${credentialsAdvice()}`
+        : `this deployment has no token yet: set the secret ${tokenName} and send it as Authorization: Bearer, or set ${openName}="true" to allow anonymous access${isUnconfiguredClone ? localRemedy : credentialsAdvice()}`,
     );
   },
   denied: (reason) => problem('permission-denied', reason),
@@ -95,7 +102,7 @@ const restSurface: Surface = {
         id ? `no tenant has the ID ${id}` : 'the ID of the tenant is missing or malformed',
       );
     return tenantPattern.test(name)
-      ? problem('tenant-not-found', `tenant ${name} does not exist`)
+      ? problem('tenant-not-found', `tenant ${name} does not exist${tenantsAdvice()}`)
       : problem('bad-request', `invalid tenant name "${name}": ${tenantRule}`);
   },
   registryUnavailable: ({ message, refused }) =>

@@ -189,9 +189,12 @@ export class EtcdWatchStream {
         return this.endWatch(message.slot, response(message.header, { canceled: true }));
       case 'compacted': {
         // As in etcd, this response names no revision but that of the compaction.
-        const { compactRevision } = message;
+        const { compactRevision, detail: cancelReason = '' } = message;
         const header = { ...message.header, revision: 0n };
-        return this.endWatch(message.slot, response(header, { canceled: true, compactRevision }));
+        return this.endWatch(
+          message.slot,
+          response(header, { canceled: true, compactRevision, cancelReason }),
+        );
       }
       case 'denied':
         return this.denied(message.slot, message.header, message.error);

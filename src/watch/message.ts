@@ -45,6 +45,8 @@ export type WatchMessage =
       readonly slot: number;
       readonly header: WatchHeader;
       readonly compactRevision: bigint;
+      /** Set if those revisions exist, but are hidden from this client. */
+      readonly detail?: string;
     }
   /** The client may not read these keys, or may not any more. This is its last message. */
   | {

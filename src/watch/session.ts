@@ -330,7 +330,10 @@ export class ResumableWatches {
     const header = this.header();
     if (isEtcdErrorName(error)) this.finish(watch, { type: 'denied', slot, header, error });
     else if (compactRevision === undefined) this.finish(watch, { type: 'canceled', slot, header });
-    else this.finish(watch, { type: 'compacted', slot, header, compactRevision });
+    else {
+      const detail = error ? { detail: error } : {};
+      this.finish(watch, { type: 'compacted', slot, header, compactRevision, ...detail });
+    }
   }
 
   private finish(watch: Watch, message: WatchMessage): void {

@@ -14,12 +14,12 @@ afterEach(() => {
 });
 
 it.each([
-  [{}, 'QUORATE_API_TOKEN'],
-  [{ QUORATE_PREFIXED_ONLY: '' }, 'QUORATE_API_TOKEN'],
-  [{ QUORATE_PREFIXED_ONLY: 'false' }, 'API_TOKEN'],
-  [{ RAFT_NODE: {} }, 'API_TOKEN'],
-])('with %j, the token is %s', (env, name) => {
-  expect(configOf(readEnv({ ...env, API_TOKEN: 'theirs' })).tokenName).toBe(name);
+  [{}, undefined],
+  [{ QUORATE_PREFIXED_ONLY: '' }, undefined],
+  [{ QUORATE_PREFIXED_ONLY: 'false' }, 5],
+  [{ RAFT_NODE: {} }, 5],
+])('with %j, MEMBERS=5 has the effect %s', (env, members) => {
+  expect(configOf(readEnv({ ...env, MEMBERS: '5' })).members).toBe(members);
 });
 
 it.each([

@@ -48,7 +48,7 @@ async function visit(contents: string, isBound: boolean): Promise<[unknown, numb
   }
 }
 
-it('keeps its data, and reads short names only with the binding', async () => {
+it('keeps its data, and never accepts the application’s own token', async () => {
   const { outputFiles } = await build({
     stdin: { contents: source, resolveDir: '.' },
     bundle: true,
@@ -57,7 +57,7 @@ it('keeps its data, and reads short names only with the binding', async () => {
     external: ['cloudflare:*', 'node:*', 'workerd:*'],
   });
   const contents = outputFiles[0]?.text ?? '';
-  expect(await visit(contents, true)).toEqual([1, 200]);
+  expect(await visit(contents, true)).toEqual([1, 401]);
   expect(await visit(contents, false)).toEqual([2, 401]);
-  expect(await visit(contents, true)).toEqual([3, 200]);
+  expect(await visit(contents, true)).toEqual([3, 401]);
 });

@@ -1,11 +1,13 @@
 /** Who may use a deployment, and which endpoints are public. */
-import { beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { worker } from '../../src/common/runtime/own-export.ts';
 import { fetchHandlerAt } from '../../src/entrypoints/fetch.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { isDeploymentSecret } from '../../src/router/auth/gate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { fakeMembers, success } from './support/members.ts';
+import { RealLeader } from './support/real-leader.ts';
 
 const app = createRouter();
 
@@ -82,6 +84,28 @@ describe('a deployment without a token', () => {
   });
 });
 
+afterEach(() => void delete worker.isClone);
+
+test.each([
+  ['/v1/kv/a', { API_TOKEN: 'theirs' }, 401],
+  ['/v3/kv/range', { API_TOKEN: 'theirs' }, 401],
+  ['/v1/kv/a', { OPEN_DEFAULT: 'true', QUORATE_API_TOKEN: 'ours' }, 401],
+  ['/v1/kv/a', { JWT_KEYS: '{"keys":[]}', QUORATE_API_TOKEN: 'ours' }, 401],
+  ['/t/acme/v1/kv/a', { OPEN_TENANTS: 'true', QUORATE_API_TOKEN: 'theirs' }, 404],
+])(
+  "an application's refusal of %s with %j names the variable to set",
+  async (path, vars, status) => {
+    vi.spyOn(console, 'warn').mockImplementation(() => {});
+    const { RAFT_NODE } = fakeMembers(new RealLeader().script).env;
+    const request = new Request(`http://kv${path}`, {
+      headers: { authorization: 'Bearer theirs' },
+    });
+    const response = await fetchHandlerAt('')(request, { RAFT_NODE, ...vars });
+    const text = `${response.status} ${response.headers.get('www-authenticate')} ${await response.text()}`;
+    expect(text).toMatch(new RegExp(`^${status} .*rename it to QUORATE_${Object.keys(vars)[0]}`));
+  },
+);
+
 test.each([
   [true, {}, true],
   [false, {}, false],
@@ -91,6 +115,7 @@ test.each([
   'only a clone without credentials suggests npm start: %s, %j',
   async (isClone, vars, suggests) => {
     const { env } = fakeMembers((sent) => success(sent), { ...tokenRequired, ...vars });
+    worker.isClone = isClone;
     const response = await fetchHandlerAt('', { isClone })(new Request('http://kv/v1/kv/a'), env);
     expect(response.status).toBe(401);
     expect((await response.text()).includes('npm start')).toBe(suggests);

@@ -5,6 +5,7 @@ import { encodeCalls } from '../../src/common/wire/batch-messages.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { narrowGrant } from '../../src/router/auth/grant.ts';
+import type { Grant } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';
 import { captureLog, deployed, put } from '../control/recovery.ts';
 import { acceptSockets } from '../sim/client-socket.ts';
@@ -16,7 +17,7 @@ beforeEach(acceptSockets);
 
 const operator = { authorization: 'Bearer secret' };
 const elsewhere = { scope: 'read', prefixes: ['public/'] };
-const grantOf = (...grants: unknown[]) => grants.reduce(narrowGrant, undefined);
+const grantOf = (...grants: unknown[]) => grants.reduce<Grant | undefined>(narrowGrant, undefined);
 
 async function deploy() {
   const site = await deployed([], { BACKUP_EVERY: '' });
@@ -119,7 +120,10 @@ describe("the router's tables", { tags: 'long' }, () => {
     async function statuses(kind: 'token' | 'grant') {
       const { site, caller } = await deploy();
       const { token } = await site.must('POST', '/t/acme/v1/tokens', grant);
-      const send = kind === 'grant' ? caller(operator, grant) : caller({ authorization: token });
+      const send =
+        kind === 'grant'
+          ? caller(operator, { ...grant, history: true })
+          : caller({ authorization: token });
       const found: Record<string, number> = {};
       // The alarm would make the remaining calls fail.
       for (const { title, method, path, body, headers } of requests.filter(
@@ -289,10 +293,13 @@ test('a malformed grant is refused', () => {
     ...[60, '0s', '2d', 'soon'].map((ttl) => ({ ttl })),
     { prefix: 'a' },
     { user: '' },
+    ...[undefined, 'true'].map((history) => ({ history })),
+    { scope: 'admin', history: false },
     { scope: 'admin', prefixes: ['a'] },
   ].map((field) => ({ scope: 'read', ...field }));
-  for (const outer of [undefined, { scope: 'admin' }])
+  for (const outer of [[], [{ scope: 'admin' }]])
     for (const grant of [
+      undefined,
       null,
       false,
       'read',
@@ -302,7 +309,7 @@ test('a malformed grant is refused', () => {
       { prefixes: ['a'] },
       ...fields,
     ])
-      expect(() => grantOf(outer, grant), JSON.stringify(grant)).toThrow('invalid grant');
+      expect(() => grantOf(...outer, grant), JSON.stringify(grant)).toThrow('invalid grant');
 });
 
 test.each([

@@ -5,6 +5,8 @@ import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
 import { memberName } from '../../src/common/protocol/member.ts';
 import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
 import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
+// The variables are those of the clone, which has the short names only once its entry point has loaded.
+import '../../src/index.ts';
 
 afterAll(async () => {
   await reset();

@@ -38,6 +38,7 @@ import { groupOf, isDeleted, recordNoReply, unresponsiveAfterMs } from '../group
 import { hasLeader } from '../leader.ts';
 import { avoidMember, watchSlot } from '../nearest.ts';
 import { isOutOfSubrequests } from '../platform-errors.ts';
+import { HistoryGate } from './history-gate.ts';
 import { type GroupView, type MemberView, tickMs, viewOf } from './liveness.ts';
 import {
   abandon,
@@ -127,6 +128,8 @@ export class MemberConnection implements Connection {
   /** Ticks since a near member failed, or null once the connection is healthy again. */
   private strandedTicks: number | null = null;
   private socket: PingedSocket | null = null;
+  /** Belongs to `socket`. Null unless the history is hidden from the caller. */
+  private historyGate: HistoryGate | null = null;
   private chosenFor: OpenedSocket['chosenFor'];
   private isOpening = false;
   private isClosed = false;
@@ -177,16 +180,19 @@ export class MemberConnection implements Connection {
     }
     const { socket } = this;
     if (!socket) return;
-    if (request.case === 'create' && request.value.isNew) {
+    const newWatch = request.case === 'create' && request.value.isNew ? request.value : null;
+    if (newWatch) {
       const { newWatchesUntilMs = Number.POSITIVE_INFINITY } = this.options;
-      if (dateMs() >= newWatchesUntilMs) request.value.caller = expiredToken;
+      if (dateMs() >= newWatchesUntilMs) newWatch.caller = expiredToken;
       // The member stores its watches in a socket's attachment, whose size is limited.
-      request.value.isNew = false;
+      newWatch.isNew = false;
     }
     // A new watch or a progress request must not see an older state than the client has seen at the leader.
     const linearizable =
       (request.case === 'create' || request.case === 'progress') && this.mayLag();
-    socket.send(encodeAsk(request, stream, linearizable));
+    const encoded = encodeAsk(request, stream, linearizable);
+    if (this.historyGate) this.historyGate.pass(newWatch, () => socket.send(encoded));
+    else socket.send(encoded);
   }
 
   leave(): void {
@@ -311,6 +317,8 @@ export class MemberConnection implements Connection {
     this.chosenFor = isReplicaSlot(opened.slot) ? 'distance' : opened.chosenFor;
     socket.member.isNear ||= this.chosenFor !== undefined;
     this.socket = socket;
+    if (this.options.credentials.hidesHistory)
+      this.historyGate = new HistoryGate(this.options, this.listener, () => this.socket === socket);
     this.socketMinorityTicks = 0;
     this.listener.opened();
     socket.ping();

@@ -60,11 +60,11 @@ export function pooledConnection(
   };
 }
 
-/** Null if the stream needs a check that only opening its own socket makes: of its login, or of the leader. */
+/** Null if the stream needs a check that only opening its own socket makes: of its login, of the leader, or of hidden history. */
 function poolKey(options: ConnectionOptions): string | null {
   const { tenant, credentials, requireLeader, requireQuorum, preferNearest } = options;
   const caller = knownCaller(credentials);
-  if (caller === null || requireLeader) return null;
+  if (caller === null || requireLeader || credentials.hidesHistory) return null;
   const settings = [tenant, requireQuorum, preferNearest, credentials.untilMs].join();
   return settings + toJsonString(AuthCallerSchema, caller);
 }

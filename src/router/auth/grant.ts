@@ -27,6 +27,7 @@ const grantSchema = v.pipe(
     scope: v.exactOptional(tenantGrant.entries.scope),
     prefixes: tenantGrant.entries.prefixes,
     user: v.optional(shortString),
+    history: v.exactOptional(v.boolean()),
     ttl: v.optional(
       v.pipe(
         v.string(),
@@ -42,21 +43,31 @@ const grantSchema = v.pipe(
 const invalid = (reason: string) => new TypeError(`invalid grant: ${reason}`);
 
 /** Returns what both grants allow. Its `prefixes` are empty if they have no key in common. Throws TypeError. */
-export function narrowGrant(outer: Grant | undefined, given: unknown): Grant | undefined {
-  if (given === undefined) return outer;
+export function narrowGrant(outer: Grant | undefined, given: unknown): Grant {
+  // A lookup of the user's role may have failed.
+  if (given === undefined)
+    throw invalid(
+      'it is undefined; refuse the request if the user has no grant, or omit the argument',
+    );
   const parsed = v.safeParse(grantSchema, given);
   if (!parsed.success) throw invalid(describeIssue(parsed.issues[0]));
-  const { scope = outer?.scope, prefixes, user = outer?.user, ttl } = parsed.output;
+  const { scope = outer?.scope, prefixes, user = outer?.user, history, ttl } = parsed.output;
   if (scope === undefined) throw invalid('scope: missing');
   if (scope === 'admin' && prefixes)
     throw invalid('prefixes: not allowed with the scope admin, which has access to all keys');
+  const lower = tenantScopes.find((each) => each === scope || each === outer?.scope) ?? scope;
+  if (lower === 'admin' && history === false)
+    throw invalid('history: cannot be false with the scope admin, which can take a snapshot');
   return {
-    scope: tenantScopes.find((each) => each === scope || each === outer?.scope) ?? scope,
+    scope: lower,
     prefixes: commonPrefixes(outer?.prefixes, prefixes),
     user,
+    history: (history ?? outer?.history ?? false) && (!outer || showsHistory(outer)),
     ttlMs: Math.min(ttl ?? outer?.ttlMs ?? ttlDefaultMs, outer?.ttlMs ?? Infinity),
   };
 }
+
+const showsHistory = ({ scope, history }: Grant) => history || scope === 'admin';
 
 function commonPrefixes(a: Grant['prefixes'], b: Grant['prefixes']): Grant['prefixes'] {
   if (!a || !b) return a ?? b;
@@ -72,5 +83,6 @@ export function grantCredentials(grant: Grant): Credentials | null {
   const untilMs = Math.floor(dateMs() + grant.ttlMs);
   const identity = identityOf(grant.user ?? 'anonymous', grant, untilMs + graceMs);
   if (identity === null) throw invalid(`its user and prefixes exceed ${identityBytesMax} bytes`);
-  return { ...anonymous, ...asIdentity(identity), untilMs, grantEndsMs: untilMs };
+  const hidesHistory = !showsHistory(grant);
+  return { ...anonymous, ...asIdentity(identity), untilMs, grantEndsMs: untilMs, hidesHistory };
 }

@@ -82,8 +82,8 @@ function lineOf({ code, message }: ErrorDefinition): string {
 }
 
 /** Returns the error response for a stream that has not started. */
-export function streamRefusal(name: EtcdErrorName): Response {
-  const definition = etcdErrors[name];
+export function streamRefusal(name: EtcdErrorName, reason?: string): Response {
+  const definition = withReason(name, reason);
   const { status, headers } = gatewayError(definition.code, definition.message);
   return withCode(definition.code, new Response(lineOf(definition), { status, headers }));
 }

@@ -16,6 +16,7 @@ import { confirmedError } from '../../control/tenants/refusal.ts';
 import { servedByHeader } from '../../group/call.ts';
 import { isExpired, startDeadline } from '../../group/deadline.ts';
 import { groupOf, isDeleted } from '../../group/group.ts';
+import { hiddenHistoryAdvice } from '../../group/hidden-history.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { type Via, vias } from '../../group/nearest.ts';
 import type { PreparedRequest, Sendable } from '../../group/prepare.ts';
@@ -327,10 +328,13 @@ async function sendToAnyMember(
 
 function refusal(refused: Refused | Response): Response {
   if (refused instanceof Response) return refused;
-  const { error, messageBytes } = refused;
+  const { error, messageBytes, detail } = refused;
   if (messageBytes !== undefined) return messageTooLarge(messageBytes, maxMessageBytes);
   // Clients compare the messages of etcd's own errors.
-  return namedError(error, error === 'Misconfigured' ? refused.detail : '');
+  return namedError(
+    error,
+    error === 'Misconfigured' || detail === hiddenHistoryAdvice ? detail : '',
+  );
 }
 
 function isReadOfKeys(prepared: PreparedRequest): boolean {

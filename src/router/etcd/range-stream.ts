@@ -25,6 +25,7 @@ import {
 } from '../../common/wire/range-pages.ts';
 import { confirmedError } from '../../control/tenants/refusal.ts';
 import { parseGrpcTimeout, startDeadline } from '../../group/deadline.ts';
+import { hiddenHistoryAdvice } from '../../group/hidden-history.ts';
 import { prepareRange } from '../../group/prepare.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { streamBytes } from '../http/byte-stream.ts';
@@ -42,9 +43,11 @@ const pageSizes: PageSizes = { bytesMax: 3 * MiB, bytes: MiB, recordsFirst: 100,
 class Refused extends Error {
   override readonly name = 'Refused';
   readonly error: EtcdErrorName;
+  readonly reason: string;
 
-  constructor(error: EtcdErrorName) {
+  constructor(error: EtcdErrorName, reason = '') {
     super(error);
+    this.reason = reason;
     this.error = error;
   }
 }
@@ -69,7 +72,7 @@ export async function rangeStream(call: GatewayCall): Promise<Response> {
     const messages = messagesOf(rangeRequest, first, pages, fetchPage);
     return streamBytes(call.request, format.headers, partsOf(messages, call)).response;
   } catch (error) {
-    if (error instanceof Refused) return streamRefusal(error.error);
+    if (error instanceof Refused) return streamRefusal(error.error, error.reason);
     throw error;
   }
 }
@@ -93,7 +96,8 @@ function pageFetcherOf(call: GatewayCall): FetchPage {
       endMs < defaultDeadline.atMs ? { atMs: endMs, byClient: true } : defaultDeadline;
     const more = { withoutCount: true, replyBytesMax: pageSizes.bytesMax };
     const result = await sendPrepared({ ...call, deadline }, prepareRange(request), more);
-    if (!result.ok) throw new Refused(result.error);
+    if (!result.ok)
+      throw new Refused(result.error, result.detail === hiddenHistoryAdvice ? result.detail : '');
     return result.response;
   };
 }

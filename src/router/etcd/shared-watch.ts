@@ -28,6 +28,7 @@ class SharedWatchRelay {
   private readonly end: (outcome: StreamEnd) => void;
   private readonly client: ClientSocket;
   private readonly member: MemberConnection;
+  private readonly hidesHistory: boolean;
   private state: 'opening' | 'open' | 'lost' = 'opening';
   /** Requests that arrived before the member connection was open. */
   private queued: WatchAsk[] = [];
@@ -36,6 +37,7 @@ class SharedWatchRelay {
     const { promise, resolve } = Promise.withResolvers<StreamEnd>();
     this.ended = promise;
     this.end = resolve;
+    this.hidesHistory = options.credentials.hidesHistory === true;
     this.client = new ClientSocket(socket, abort, this, options.credentials.grantEndsMs);
     this.member = new MemberConnection(options, {
       opened: () => {
@@ -78,6 +80,8 @@ class SharedWatchRelay {
   }
 
   private sendToMember({ ask: request, stream }: WatchAsk): void {
+    // Only a new watch is checked for hidden history, and this client could claim to resume one.
+    if (this.hidesHistory && request.case === 'create') request.value.isNew = true;
     this.member.send(request, stream);
   }
 

@@ -24,11 +24,13 @@ export const epochMs = Date.UTC(2027, 0, 1, 6);
 
 function variablesOf({ settings, tenant, credential }: Conditions) {
   return {
-    ...jwtSettings,
-    API_TOKEN: secret,
+    ...Object.fromEntries(
+      Object.entries(jwtSettings).map(([name, text]) => [`QUORATE_${name}`, text]),
+    ),
+    QUORATE_API_TOKEN: secret,
     MEMBERS: settings === 'three-members' ? '3' : '1',
-    OPEN_DEFAULT: String(credential === 'none'),
-    OPEN_TENANTS: String(tenant === 'implicit'),
+    QUORATE_OPEN_DEFAULT: String(credential === 'none'),
+    QUORATE_OPEN_TENANTS: String(tenant === 'implicit' || settings === 'standalone'),
     ...(settings === 'standalone' && {
       ...plainVariables(),
       [ownBindingsName]: 'true',

@@ -3,7 +3,7 @@ import { tenantServiceAt } from 'quorate/worker';
 
 export { RaftNode } from 'quorate/worker';
 
-const server = tenantServiceAt('', { scope: 'write' });
+const server = tenantServiceAt('', { scope: 'write', history: true });
 const visitors = tenantServiceAt('/kv', { scope: 'read', prefixes: ['public/'] });
 
 /** For the application's server code. Only a service binding can reach it, so it needs no token. */

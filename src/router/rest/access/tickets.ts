@@ -103,6 +103,7 @@ async function issueForToken(
     nonce,
     scope,
     tokenExpiresMs: BigInt(call.credentials.tokenExpiresMs ?? 0),
+    hidesHistory: call.credentials.hidesHistory ?? false,
     ...(identity && {
       identity: { ...identity, expiresMs: BigInt(grantEndsMs ?? identity.expiresMs) },
     }),
@@ -118,14 +119,14 @@ async function issueForToken(
 export async function redeemTokenTicket(
   env: RouterEnv,
   request: Request,
-  { tenant, tokenId, secret, nonce, scope: given, identity, tokenExpiresMs }: Claims,
+  { tenant, tokenId, secret, nonce, scope: given, identity, tokenExpiresMs, hidesHistory }: Claims,
   scope: TicketScope,
 ): Promise<Response | null> {
   if ((given || 'watch') !== scope) return refusedTicket('is not valid for this request');
   const refused = await useOnce(env, tenant, base64Encode(nonce, 'url'));
   // The request runs with the credentials of the token that the ticket was issued for.
   const credentials = identity
-    ? asIdentity(identity)
+    ? { ...asIdentity(identity), hidesHistory }
     : {
         apiToken: { id: tokenId, hash: secret },
         tokenExpiresMs: Number(tokenExpiresMs) || undefined,

@@ -232,7 +232,12 @@ class SocketWatches {
         return { op: 'canceled', id };
       case 'compacted':
         this.forget(message.slot);
-        return { op: 'compacted', id, compact_revision: safeNumber(message.compactRevision) };
+        return {
+          op: 'compacted',
+          id,
+          compact_revision: safeNumber(message.compactRevision),
+          detail: message.detail,
+        };
       case 'denied':
         this.forget(message.slot);
         return { op: 'denied', id, code: problemOf(message.error) };
