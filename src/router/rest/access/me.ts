@@ -59,14 +59,14 @@ function readRights(call: Call) {
 /** Only the tenant knows an API token's scope, which never changes. */
 const tokenScopes = new WeakMap<object, TokenScope>();
 
-/** Whether the caller has a grant, JWT or API token that cannot write. Throws Refusal. */
+/** Whether the caller is a user, or has a grant, JWT or API token, that cannot write. Throws Refusal. */
 export async function hasReadScope(call: Call): Promise<boolean> {
-  const { apiToken } = call.credentials;
-  if (!apiToken) return false;
-  const scope =
-    apiToken.identity?.scope ??
-    tokenScopes.get(apiToken) ??
-    (await readRights({ ...call, isFollowUp: true })).message.scope;
+  const { apiToken, token, user } = call.credentials;
+  if (!apiToken && token === '' && user === '') return false;
+  const readScope = async () => (await readRights({ ...call, isFollowUp: true })).message.scope;
+  // A user's roles can change at any time.
+  if (!apiToken) return (await readScope()) < TokenScope.WRITE;
+  const scope = apiToken.identity?.scope ?? tokenScopes.get(apiToken) ?? (await readScope());
   tokenScopes.set(apiToken, scope);
   return scope < TokenScope.WRITE;
 }

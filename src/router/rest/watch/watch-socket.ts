@@ -13,6 +13,7 @@ import * as v from 'valibot';
 import { dateMs } from '../../../common/runtime/clock.ts';
 import { WatchSession } from '../../../group/watch/session.ts';
 import type { WatchMessage } from '../../../watch/message.ts';
+import { userClaims } from '../../auth/credentials.ts';
 import type { RequestRuntime } from '../../env.ts';
 import { ClientSocket } from '../../http/client-socket.ts';
 import { upgradeResponse } from '../../http/web-socket.ts';
@@ -96,9 +97,9 @@ class SocketWatches {
     socket: WebSocket,
     session: WatchSession,
     abort: RequestRuntime['abort'],
-    { tokenExpiresMs, untilMs, grantEndsMs }: Call['credentials'],
+    { token, tokenExpiresMs, untilMs, grantEndsMs }: Call['credentials'],
   ) {
-    this.tokenExpiresMs = tokenExpiresMs ?? untilMs ?? Number.POSITIVE_INFINITY;
+    this.tokenExpiresMs = tokenExpiresMs ?? untilMs ?? loginExpiryMs(token);
     this.session = session;
     this.client = new ClientSocket(socket, abort, this, grantEndsMs);
     void this.forwardMessages();
@@ -254,6 +255,12 @@ class SocketWatches {
     this.ids.delete(slot);
     if (id !== undefined && this.slots.get(id) === slot) this.slots.delete(id);
   }
+}
+
+/** The members refuse a login that has already expired, unless the tenant's auth is disabled and they ignore it. */
+function loginExpiryMs(token: string): number {
+  const expiresMs = Number(userClaims(token)?.expires ?? 0) * 1_000;
+  return expiresMs > dateMs() ? expiresMs : Number.POSITIVE_INFINITY;
 }
 
 function intervalIn({
