@@ -90,11 +90,28 @@ async function expectLiveCounter(url: string, page: Page): Promise<void> {
   await shows(page, await visit(url));
 }
 
-/** If a server ignores a socket's handshake, a page receives no change until the client gives up on it. */
-async function expectHandshakeEnds(url: string): Promise<void> {
-  const socket = new WebSocket(`${url.replace('http', 'ws')}/kv/v1/watch`, 'kv.v1');
+/**
+ * If a server ignores a socket's handshake, a page receives no change until the client gives up on it. A server that
+ * passes sockets on must also keep the host that the page's Origin is compared with.
+ */
+async function expectSocketsWork(url: string, page: Page): Promise<void> {
+  const address = `${url.replace('http', 'ws')}/kv/v1/watch`;
+  const socket = new WebSocket(address, 'kv.v1');
   const hasEnded = () => socket.readyState !== WebSocket.CONNECTING;
-  await until('it accepts or refuses a WebSocket', hasEnded, 60_000).finally(() => socket.close());
+  await until('it accepts or refuses a WebSocket', hasEnded, 60_000).catch((error) => {
+    socket.close();
+    throw error;
+  });
+  const passesSockets = socket.readyState === WebSocket.OPEN;
+  socket.close();
+  const opens = `new Promise((resolve) => {
+    const socket = new WebSocket('${address}', 'kv.v1');
+    socket.onopen = () => resolve(true);
+    socket.onerror = () => resolve(false);
+  })`;
+  assert.equal(await page.evaluate(opens), passesSockets);
+  const headers = { origin: 'https://other.example', 'sec-fetch-site': 'cross-site' };
+  assert.equal((await fetch(`${url}/kv/v1/kv/public/visits`, { headers })).status, 403);
 }
 
 /** Runs the script's server during `use`. Ctrl-C must stop every process that the script has started. */
@@ -130,7 +147,7 @@ async function serve(cwd: string, script: 'start' | 'preview'): Promise<void> {
   page.setDefaultTimeout(120_000);
   await withServer(cwd, script, url, async () => {
     await expectLiveCounter(url, page);
-    await expectHandshakeEnds(url);
+    await expectSocketsWork(url, page);
   });
   // After a restart, a development server reloads the page, which would hide a fault.
   if (script === 'start') return;
