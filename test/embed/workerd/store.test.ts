@@ -133,7 +133,7 @@ it('shares cached flags between the stores of one tenant only', async () => {
 it('a tenant service reaches only the tenant that the application chose', async () => {
   for (const name of ['alice', 'bob'])
     await connect(openStore(env, name, create)).put('card', name);
-  const api = tenantServiceAt('/kv');
+  const api = tenantServiceAt('/kv', { scope: 'admin' });
   const closed = { ...env, API_TOKEN: 'sesame', OPEN_DEFAULT: 'false', TENANT_HOST: 'app.test' };
   const send = (path: string, init?: RequestInit) =>
     api.fetch('alice', new Request(`http://bob.app.test/kv${path}`, init), closed);
@@ -177,12 +177,17 @@ it('a client with a grant watches across its lifetime, until the application ref
 });
 
 it("a tenant service for default does not show the deployment's metrics", async () => {
-  const get = (query: string) =>
-    tenantServiceAt('').fetch('default', new Request(`http://app/metrics${query}`), env);
-  const text = await (await get('')).text();
-  expect(text).toContain('quorate_member_up');
-  expect(text).not.toContain('quorate_tenants_unwell');
-  expect((await get('?place=tenants')).status).toBe(400);
+  const api = tenantServiceAt('', { scope: 'admin' });
+  expect((await api.fetch('default', new Request('http://app/metrics'), env)).status).toBe(403);
+});
+
+it('a tenant service serves nobody without a grant, or with one that is undefined', () => {
+  const request = new Request('http://app/v1/me');
+  const missing = undefined as never;
+  expect(() => tenantServiceAt('').fetch('default', request, env)).toThrow('has no grant');
+  expect(() => tenantServiceAt('', missing)).toThrow('it is undefined');
+  for (const api of [tenantServiceAt(''), tenantServiceAt('', { scope: 'admin' })])
+    expect(() => api.fetch('default', request, env, undefined, missing)).toThrow('it is undefined');
 });
 
 it('a ticket from the store is signed with API_TOKEN, and never with a public key', async () => {
@@ -227,7 +232,7 @@ it('our own overrides win over the prefixed names, which win over those of the a
   await expect(unknown.put('a', '1')).rejects.toMatchObject({ code: 'tenant-not-found' });
   await connectAdmin(openStore(app)).tenants.create('prefixed', { size: 1, regions: ['apac'] });
   const overview = new Request('http://app/v1/overview');
-  const response = await tenantServiceAt('').fetch('prefixed', overview, app);
+  const response = await tenantServiceAt('', { scope: 'read' }).fetch('prefixed', overview, app);
   expect(await response.json()).toMatchObject({ members: [{ region: 'apac' }] });
 });
 
@@ -237,7 +242,13 @@ it('a change to env applies to the next call', async () => {
     (await service.fetch(new Request(`http://app${path}`, { headers: { authorization } }), app))
       .status;
   const consoleStatus = async () =>
-    (await tenantServiceAt('').fetch('default', new Request('http://app/console/'), app)).status;
+    (
+      await tenantServiceAt('', { scope: 'read' }).fetch(
+        'default',
+        new Request('http://app/console/'),
+        app,
+      )
+    ).status;
   const put = () => connect(openStore(app)).put('changed', 'x'.repeat(100));
   expect([await status('/v1/me', ''), await consoleStatus()]).toEqual([200, 200]);
   await put();
