@@ -317,7 +317,7 @@ it.each([undefined, null, '', 'No ID', '_system', 'unused'])(
 );
 
 it.each([1042, 1042n, { toString: () => '1042' }])('the ID %o is a name', async (given) => {
-  await connectAdmin(openStore(env)).tenants.create('1042');
+  await connectAdmin(openStore(env)).tenants.create('1042', {}, { ifNotExists: true });
   await connect(openStore(env, '1042')).put('plan', 'gold');
   for (const options of [{}, create])
     expect((await connect(openStore(env, given as never, options)).get('plan'))?.value).toBe(
