@@ -2,11 +2,17 @@
  * A watch without `from` starts when it has connected, and a write that the program sends next may arrive sooner.
  * So such a write first reads the current revision, and the watch rewinds to it (watch-position.ts).
  */
-import type { Calls } from './calls.ts';
 import { deadline, type Limits } from './deadline.ts';
 import type { Key } from './item.ts';
 import { countPathOf, type Range } from './query.ts';
+import type { ApiRequest, Settings } from './request.ts';
 import { onAbort } from './time.ts';
+
+/** The part of `Calls` that is needed here. */
+interface Reader {
+  readonly settings: Settings;
+  json<T>(request: ApiRequest): Promise<T>;
+}
 
 export interface StartingWatch {
   readonly range: Range;
@@ -29,7 +35,7 @@ export class StartingWatches {
   }
 
   /** Throws a retryable error if the write has to wait. A watch whose keys cannot be read reports that itself. */
-  async pin(calls: Calls, limits: Limits): Promise<void> {
+  async pin(calls: Reader, limits: Limits): Promise<void> {
     for (const watch of [...this.watches]) {
       if (!this.watches.has(watch)) continue;
       try {
@@ -44,7 +50,7 @@ export class StartingWatches {
 }
 
 /** Reads the range's first possible key, which needs no more permissions than the watch. */
-async function currentRevision(calls: Calls, range: Range, limits: Limits) {
+async function currentRevision(calls: Reader, range: Range, limits: Limits) {
   const { key, prefix, start } = range as Record<string, Key | undefined>;
   const first = key ?? prefix ?? start;
   let clusterId: string | null = null;
@@ -53,11 +59,14 @@ async function currentRevision(calls: Calls, range: Range, limits: Limits) {
   };
   const timeout = `${calls.settings.attemptMs}ms` as const;
   const options = { signal: limits.signal, [deadline]: limits[deadline], timeout };
-  const { revision } = await calls.read<{ revision: number }>(
-    countPathOf({ key: first?.length ? first : '\0' }),
-    { revision: 'number' },
+  const { revision } = await calls.json<{ revision: number }>({
+    method: 'GET',
+    path: countPathOf({ key: first?.length ? first : '\0' }),
+    kind: 'read',
+    shape: { revision: 'number' },
+    single: true,
+    onHeaders,
     options,
-    { single: true, onHeaders },
-  );
+  });
   return { revision, clusterId };
 }

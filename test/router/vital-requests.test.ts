@@ -33,7 +33,7 @@ const libraries = [
 it.each(libraries)('the client of %s keeps and releases its locks', async (_, library) => {
   const { fetch, overload } = start();
   const db = library()({ fetch });
-  const lock = db.heldLock(await db.acquireLock('job', { ttl: '1h' }));
+  const lock = db.heldLock(await db.acquireLock('locks/job', { ttl: '1h' }));
   const gating = overload();
   await expect(db.put('a', '', { timeout: '500ms' })).rejects.toMatchObject({
     code: 'overloaded',

@@ -1,6 +1,6 @@
 /** `quorate move-kv`: checks, copies, verifies and ends a move. move-report.ts prints the results. */
 
-import { Client } from '../../../client/index.ts';
+import { Client, type ConnectOptions } from '../../../client/index.ts';
 import type { Overview } from '../../../src/common/responses/overview.ts';
 import { Move, type OldKey, type Pass } from '../../../src/common/transfer/move/copy.ts';
 import { readMove } from '../../../src/common/transfer/move/state.ts';
@@ -27,10 +27,10 @@ const roomFactor = 1.4;
 export async function moveKeys(
   connection: Connection,
   flags: MoveFlags,
-  endpointAt = (tenant?: string) => adminEndpoint(connection, { tenant, breaker: false }),
+  endpointWith = (options: ConnectOptions) => adminEndpoint(connection, options),
 ): Promise<number> {
-  const old = await openOldNamespace(endpointAt());
-  const tenant = endpointAt(old.tenant);
+  const old = await openOldNamespace(endpointWith({ breaker: false }));
+  const tenant = endpointWith({ tenant: old.tenant, breaker: false });
   const db = new Client(tenant.calls);
   const existing = flags.overwrite ? 'overwrite' : flags.skipExisting ? 'skip' : 'conflict';
   const move = new Move(db, old.prefix, old.read, existing);

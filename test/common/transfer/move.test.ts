@@ -107,8 +107,8 @@ afterEach(() => {
 });
 
 const move = (flags: MoveFlags = {}, hook = passOn) =>
-  moveKeys({ isJson: false } as Connection, { force: true, ...flags }, (tenant) => ({
-    calls: callsTo(serviceFor(hook), { token: 'secret', tenant, breaker: false }),
+  moveKeys({ isJson: false } as Connection, { force: true, ...flags }, (options) => ({
+    calls: callsTo(serviceFor(hook), { token: 'secret', ...options }),
   }));
 const inSeconds = (seconds: number) => Math.round(Date.now() / 1_000) + seconds;
 const skip = (seconds: number) => vi.setSystemTime(Date.now() + seconds * 1_000);

@@ -78,7 +78,7 @@ describe.each(['store', 'binding'] as const)('via %s', (via) => {
       const isSurvived = kind === 'disconnect' || kind === 'loss';
       const names: string[] = [];
       await atEachCall(kind, async (fault) => {
-        const name = randomUUID();
+        const name = `locks/${randomUUID()}`;
         names.push(name);
         if (program === 'replace') await rig.db.remember(name, () => 0);
         const args = { name, ttl: isSurvived ? '1h' : '2s', isKept: via === 'binding' };
@@ -94,7 +94,7 @@ describe.each(['store', 'binding'] as const)('via %s', (via) => {
   });
 
   it('visitors who give up leave the queue long before their TTL, and never work', async () => {
-    const name = randomUUID();
+    const name = `locks/${randomUUID()}`;
     const holder = await hold(name);
     const args = { name, ttl: '1h' };
     const options = { via, waitUntilMs: waits.job };
@@ -121,7 +121,7 @@ it.concurrent.each(['store', 'binding'] as const)(
   'via %s, a waiter that disconnects at any call leaves no key',
   async (via) => {
     await atEachCall('disconnect', async (fault) => {
-      const name = randomUUID();
+      const name = `locks/${randomUUID()}`;
       const holder = await hold(name);
       const onEnd = vi.fn((report: Report) => report);
       const args = { name, ttl: '30s', isKept: via === 'binding' };
@@ -161,7 +161,7 @@ it('with openStore, a long wait ends abandoned requests, and the others keep the
 });
 
 it("waiters keep their order across a leader's crash", async () => {
-  const name = randomUUID();
+  const name = `locks/${randomUUID()}`;
   const holder = await hold(name);
   const runs = [];
   for (const owner of 'abc') {
@@ -178,7 +178,7 @@ it("waiters keep their order across a leader's crash", async () => {
 });
 
 it('locks stay exclusive and become free while waiters fail and leaders crash', async () => {
-  const shared = randomUUID();
+  const shared = `locks/${randomUUID()}`;
   for (let call = 1; call <= 5; call++) {
     const failing = faultKinds.map((kind) =>
       rig.run(
@@ -188,7 +188,7 @@ it('locks stay exclusive and become free while waiters fail and leaders crash', 
       ),
     );
     // These locks would outlast the test if an acquisition or a release were lost.
-    const names = Array.from({ length: 8 }, () => randomUUID());
+    const names = Array.from({ length: 8 }, () => `locks/${randomUUID()}`);
     const healthy = [...names, shared, shared].map((name) => rig.run('lock', { name, ttl: '1h' }));
     await crashLeader();
     for (const report of await Promise.all(healthy))
@@ -207,7 +207,7 @@ it('20 concurrent requests run the work once, with at most 60 calls', async () =
 });
 
 it('20 concurrent requests replace a result once, with at most 60 calls', async () => {
-  const name = randomUUID();
+  const name = `locks/${randomUUID()}`;
   await rig.db.remember(name, () => 0);
   const reports = await rig.runTogether(
     Array(20).fill({ program: 'replace', args: { name, ttl: '5m' }, via: 'binding' }),

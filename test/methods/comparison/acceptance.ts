@@ -2,7 +2,7 @@
 import { type Condition, parseScenario, type Scenario } from './scenario.ts';
 
 export interface Accepted {
-  /** A scenario, with alternatives separated by `|`. A condition that it omits may have any value. */
+  /** A scenario, with alternatives separated by `|`, where `*` is any value. A condition that it omits may have any value. */
   readonly when: string;
   /** Further conditions, if the first alternatives alone do not show the symptom. */
   readonly example?: string;
@@ -17,7 +17,9 @@ export const exampleOf = ({ when, example }: Accepted) =>
 export function accepts(entry: Accepted, scenario: Scenario, symptom: string): boolean {
   const matches = (part: string) => {
     const [name, values = ''] = part.split('=');
-    return values.split('|').includes(scenario[name as Condition]);
+    return values
+      .split('|')
+      .some((value) => value === '*' || value === scenario[name as Condition]);
   };
   return entry.symptom.test(symptom) && `program=${entry.when}`.split(',').every(matches);
 }

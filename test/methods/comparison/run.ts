@@ -95,7 +95,8 @@ async function prepare(scenario: Scenario, { worker, client, data }: Setup) {
   );
   Object.assign(globalThis, { fetch });
 
-  const tokens = tokensOf[scenario.credential](past);
+  // A store acts as the operator, and refuses a token.
+  const tokens = scenario.opening.startsWith('store') ? [] : tokensOf[scenario.credential](past);
   let issued = 0;
   const nextToken = () => tokens[issued++ % tokens.length];
   const library = client.newLibrary();

@@ -38,7 +38,7 @@ test('a quoted or capitalized guard protects a write', () =>
       expect((await put(headers)).json.code).toBe('tenant-replaced');
     expect((await put({ prefer: 'tenant-id="_"' })).status).toBe(201);
 
-    const { token, lease } = await direct.acquireLock('job');
+    const { token, lease } = await direct.acquireLock('job', { anyName: true });
     const release = (prefer: string) =>
       api('DELETE', '/v1/locks/job', undefined, { 'if-match': `"${token}"`, prefer });
     expect((await release('Lock-Lease="7"')).json.code).toBe('lock-lost');

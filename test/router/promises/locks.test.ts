@@ -11,7 +11,7 @@ describe.each([
   ['PUT', '/v1/elections/job', { value: 'new' }],
 ])('%s %s', (method, path, body) => {
   async function holder(site: Simulated) {
-    const { token, lease } = await site.direct.acquireLock('job');
+    const { token, lease } = await site.direct.acquireLock('job', { anyName: true });
     const send = (more = {}) => site.api(method, path, body, { 'if-match': `"${token}"`, ...more });
     return { lease, send };
   }
@@ -53,7 +53,7 @@ describe.each([
 describe('a request with `wait`', () => {
   async function waiting(site: Simulated, body: object = {}, token = 'secret') {
     const { direct, serve, fleet } = site;
-    const holder = direct.heldLock(await direct.acquireLock('job', { ttl: '1h' }));
+    const holder = direct.heldLock(await direct.acquireLock('job', { anyName: true, ttl: '1h' }));
     const stop = new AbortController();
     const response = serve(`https://quorate${lock}`, {
       method: 'POST',
@@ -181,7 +181,7 @@ test.each([[[{}, {}]], [[{ lease: '7' }, { lease: '8' }]]])(
 
 describe("an etcd client's wait", () => {
   async function waiting({ api, direct, serve, fleet }: Simulated) {
-    const holder = direct.heldLock(await direct.acquireLock('job', { ttl: '1h' }));
+    const holder = direct.heldLock(await direct.acquireLock('job', { anyName: true, ttl: '1h' }));
     await api('POST', '/v1/leases', { id: '7', ttl: '1h' });
     const stop = new AbortController();
     const response = serve('https://quorate/v3/lock/lock', {

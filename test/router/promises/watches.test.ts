@@ -234,7 +234,7 @@ describe('a stream', () => {
 
   test("of an etcd client's observer ends with an error at its deadline", () =>
     simulated(async ({ direct, serve }) => {
-      await direct.acquireLock('a');
+      await direct.acquireLock('a', { anyName: true });
       const response = await serve('https://quorate/v3/election/observe', {
         method: 'POST',
         headers: { authorization: 'Bearer secret', 'grpc-timeout': '2S' },
@@ -250,7 +250,7 @@ describe('a stream', () => {
       const expected: object[] = [];
       for (const owners of [['ann', 'bob'], ['eve']]) {
         const turns = owners.map((owner, at) =>
-          fleet.sleep(100 + at * 50).then(() => direct.acquireLock('a', { owner })),
+          fleet.sleep(100 + at * 50).then(() => direct.acquireLock('a', { anyName: true, owner })),
         );
         for (const [at, turn] of turns.entries()) {
           const handle = await turn;

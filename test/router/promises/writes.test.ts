@@ -37,7 +37,7 @@ describe.each(writes.map((write) => [`${write[0]} ${write[1]}`, write] as const)
   (_, write) => {
     test('is applied only with the fence of the holder', () =>
       simulated(async (site) => {
-        const { token, lease } = await site.direct.acquireLock('job');
+        const { token, lease } = await site.direct.acquireLock('job', { anyName: true });
         await site.api('POST', '/v1/locks/job', { lease: '7', queue: true });
         for (const [fence, preferred, expected] of [
           [`job=${token}`, '', 'applied'],

@@ -9,7 +9,7 @@ import { type Run, Violation } from './run.ts';
 export async function deliverLate(run: Run, name: string): Promise<void> {
   if (!exists(run, name)) return;
   const [title, leave] = run.random.pick(Object.entries(waysToLeave));
-  const key = `late${run.uniqueNumber()}`;
+  const key = `locks/late${run.uniqueNumber()}`;
   /** The tenant that has confirmed the release. */
   let releasedAt: string | null | undefined;
   const serve = async (url: string, init: RequestInit) => {
