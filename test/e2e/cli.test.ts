@@ -505,7 +505,7 @@ describe('operators', () => {
     const { out } = await run(backup);
     const { saved, failures } = JSON.parse(out);
     expect([saved.map(({ name }: { name: string }) => name), failures]).toEqual([
-      ['acme', 'acme-then', 'default'],
+      ['acme', 'acme-then', 'copy', 'default', 'whole'],
       0,
     ]);
     expect((await run(['restore', saved[0].file, '--tenant', 'again'])).code).toBe(0);
