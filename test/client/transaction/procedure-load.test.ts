@@ -1,7 +1,15 @@
 /** Procedures on busy keys: beside other writers, and when calls have to wait. */
+import { create } from '@bufbuild/protobuf';
 import { expect } from 'vitest';
 import { type ClientEvent, procedure, type Transaction } from '../../../client/index.ts';
+import { PutRequestSchema } from '../../../src/common/gen/rpc_pb.js';
+import { boundsOf } from '../../../src/kv/common/bounds.ts';
+import { encodeCommand } from '../../../src/node-do/commands.ts';
+import type { RunningMember } from '../../../src/node-do/member/running-member.ts';
+import { WriteHolds } from '../../../src/node-do/service/write-holds.ts';
 import { plannersOf } from '../../../src/router/procedures/planners.ts';
+import type { Instance } from '../../sim/cluster.ts';
+import { runningMemberOf } from '../../sim/deployment/sites.ts';
 import {
   add,
   any,
@@ -71,17 +79,21 @@ withDistantQuorum(
   },
 );
 
-withDistantQuorum('a hold delays no write of another key', async (tenant) => {
-  const medianBeside = async (key: string) => {
-    const busy = [
-      stream(tenant, () => tenant.db.increment(key)),
-      stream(tenant, () => add(tenant.db)),
-    ];
-    const times = await stream(tenant, () => tenant.db.put('other', 1));
-    await Promise.all(busy);
-    return Number(sorted(times)[50]);
+withDistantQuorum('a hold delays no write of another key, and none for long', async (tenant) => {
+  const leader = tenant.members.running.find(({ slot }) => slot === 1) as Instance;
+  const holds = new WriteHolds({ now: Date.now }, runningMemberOf(leader) as RunningMember);
+  const bytes = (key: string) => new TextEncoder().encode(key);
+  const put = (key: string) => {
+    const command = encodeCommand({
+      case: 'put',
+      value: create(PutRequestSchema, { key: bytes(key) }),
+    });
+    return timed(() => holds.admit(command, Date.now() + 5_000, async () => {}));
   };
-  expect(await medianBeside('n')).toBeLessThan((await medianBeside('m')) + 12);
+  const { release } = holds.hold([boundsOf(bytes('a'), bytes('c'))]);
+  expect(await Promise.all([put('b'), put('c')])).toEqual([1_000, 0]);
+  void tenant.sleep(30).then(release);
+  expect(await put('b')).toBe(30);
 });
 
 withDistantQuorum(
