@@ -30,6 +30,7 @@ import { discoverLocalTenants } from './nodes/discovery.ts';
 import { checkFounding } from './restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './runner.ts';
 import { SurveyServer } from './survey/remote.ts';
+import { needsRecord, recordIfLost } from './tenants/unrecorded.ts';
 import { LeaderChecks } from './usage/leader-check.ts';
 import { isOnlyCutOff, reportUsage } from './usage/reports.ts';
 
@@ -120,7 +121,12 @@ export class MemberControl {
     const env = this.controlEnv();
     // The member repeats a refused report, which then counts if the other members have failed too.
     if ('atMs' in report && report.isLeaderless && (await isOnlyCutOff(env, report))) return false;
-    await reportUsage(env, report);
+    const id = report.id as TenantId;
+    await reportUsage(
+      env,
+      report,
+      needsRecord(id) ? (context) => recordIfLost(context, id) : undefined,
+    );
     return true;
   }
 

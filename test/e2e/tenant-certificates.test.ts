@@ -117,7 +117,7 @@ async function administer(method: string, path: string, body?: object) {
   };
   const success = method === 'DELETE' ? /^(20\d|404)/ : /^20[01]/;
   await vi.waitFor(async () => expect(await attempt()).toMatch(success), waitOptions);
-  return JSON.parse(result || '{}') as { id: string };
+  return JSON.parse(result || '{}') as { id: string; replaced: { floor: number } };
 }
 
 async function newTenant(): Promise<{ name: string; certificate: Issued }> {
@@ -155,9 +155,9 @@ const write = (client: GrpcClient, key: string, value: string) =>
   expect.poll(() => put(client, key, value).then(() => 'done', String), waitOptions).toBe('done');
 
 /** Collects the values of a key from the first revision on. A stream that fails before its first value is reopened. */
-function watch(client: GrpcClient, key: string) {
+function watch(client: GrpcClient, key: string, startRevision = 1n) {
   const seen = { values: [] as string[], hasEnded: false };
-  const value = { key: bytes(key), startRevision: 1n };
+  const value = { key: bytes(key), startRevision };
   const request = create(rpc.WatchRequestSchema, {
     requestUnion: { case: 'createRequest', value },
   });
@@ -269,7 +269,8 @@ describe.each(['server', 'bridge'])('gRPC at the %s', (where) => {
       expect((await administer('GET', name)).id).not.toBe(name);
     });
     await read().toBe('');
-    const former = watch(client, 'k');
+    const { replaced } = await administer('GET', name);
+    const former = watch(client, 'k', BigInt(replaced.floor + 1));
     await write(client, 'k', 'replaced');
     await expect.poll(() => former.values, waitOptions).toContain('replaced');
 

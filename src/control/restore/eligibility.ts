@@ -24,10 +24,10 @@ import {
   type RestoreOrigin,
   tenantRestoreKey,
 } from '../rows/tenant-restore.ts';
-import { votersIn } from '../tenants/create.ts';
 import { unsupportedTenantReason } from '../tenants/errors.ts';
 import { isAtFloor } from '../tenants/floor.ts';
 import { firstIdOf } from '../tenants/names.ts';
+import { votersIn } from '../tenants/voters.ts';
 import type { TenantBackups } from './choice.ts';
 import type { WasPurged } from './purges.ts';
 import { envOfEntry, isDeletedEntry } from './records.ts';

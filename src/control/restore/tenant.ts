@@ -53,10 +53,10 @@ import {
   type Transfer,
 } from '../rows/tenant-restore.ts';
 import { wantedVoters } from '../rows/wanted-voters.ts';
-import { countVoters } from '../tenants/create.ts';
 import { TenantError } from '../tenants/errors.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
+import { countVoters } from '../tenants/voters.ts';
 import { TenantBackups, type UsableBackup } from './choice.ts';
 import { TenantClaim } from './claim.ts';
 import {

@@ -17,13 +17,7 @@ import {
 } from '../../common/settings/tenant-settings.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { groupSize } from '../../group/env.ts';
-import {
-  type GroupStatus,
-  groupStatus,
-  hasDeletionTombstone,
-  isInitialized,
-  newestOf,
-} from '../../group/status.ts';
+import { groupStatus, hasDeletionTombstone, newestOf } from '../../group/status.ts';
 import { configuredDestination } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
 import { readGroupMove } from '../members/group-move.ts';
@@ -61,6 +55,7 @@ import {
 } from './outage.ts';
 import { finishCreation, type OperationResult, tryStep } from './steps.ts';
 import { closePredecessors, takeName } from './take-name.ts';
+import { countVoters, votersIn } from './voters.ts';
 
 /** The settings of a new tenant. Those left out are the deployment's. */
 export interface TenantSpec extends SomeSettings {
@@ -311,30 +306,4 @@ function checkJurisdiction(env: ControlEnv, id: TenantId): void {
   } catch {
     throw new TenantError('invalid', 'jurisdiction: only available on Cloudflare');
   }
-}
-
-/** Returns the number of voters that the group itself reports, or 0 if there is no group. */
-export async function countVoters(env: ControlEnv, id: TenantId): Promise<number> {
-  return votersIn(await groupStatus(env, id)).length;
-}
-
-/** No slot of the ID has a member, but some of them do not respond. */
-export class UnreachableSlots extends TenantError {}
-
-export function votersIn({ tenant: id, leader, members }: GroupStatus): readonly number[] {
-  const initialized = members.filter(isInitialized);
-  const reporter = initialized.find(({ place: slot }) => slot === leader) ?? initialized[0];
-  if (reporter !== undefined) return reporter.voters;
-  const unreachable = members.filter((member) => 'error' in member);
-  if (unreachable.length > 0) {
-    const nodes = [...new Set(unreachable.flatMap(({ region }) => region ?? []))];
-    const where = nodes.length > 0 ? ` on node ${nodes.join(' and ')}` : '';
-    const advice = nodes.length > 0 ? '; retry when it is back or replaced' : '';
-    const who = `member ${unreachable.map(({ place: slot }) => slot).join(' and ')}${where}`;
-    throw new UnreachableSlots(
-      'not-ready',
-      `cannot check whether ${id} already has data: no response from ${who}${advice}`,
-    );
-  }
-  return [];
 }

@@ -16,10 +16,10 @@ import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { isReachedByName, unwrittenRecord } from '../rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import { votersIn } from './create.ts';
 import { TenantError } from './errors.ts';
 import { historyOfGroup, historyOfNewTenant } from './history.ts';
 import { firstIdOf } from './names.ts';
+import { votersIn } from './voters.ts';
 
 /** The record of the tenant that has the name. `default` always has one. Writes nothing. Throws TenantError. */
 export function currentRecord(context: ControlContext, name: string) {

@@ -15,7 +15,7 @@ import type { ControlEnv } from '../env.ts';
 import { type ControlContext, RegistryError, readRow, tenantKey } from '../registry.ts';
 import { parseRecord, retiredKey } from '../rows/record.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
-import { countVoters, createTenant } from './create.ts';
+import { createTenant } from './create.ts';
 import { TenantError } from './errors.ts';
 import {
   beforeFirstUse,
@@ -25,6 +25,7 @@ import {
   learnRecord,
   notCreatedError,
 } from './names.ts';
+import { countVoters } from './voters.ts';
 
 const creationMs = 30_000;
 const retryDelayMs = 50;

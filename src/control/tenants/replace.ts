@@ -45,7 +45,6 @@ import {
 import { firstDue, readRecord, writeRecord } from '../rows/records.ts';
 import { lastReport } from '../rows/reports.ts';
 import { isHeld, unrestoredReason } from '../rows/tenant-restore.ts';
-import { countVoters } from './create.ts';
 import { replaceableRecord } from './current.ts';
 import { asDeleted, asUndeleted } from './deleted.ts';
 import { checkRestored, noSuchTenant, TenantError } from './errors.ts';
@@ -61,6 +60,7 @@ import {
 } from './steps.ts';
 import { reservedMs } from './successor.ts';
 import { closePredecessors, takeName } from './take-name.ts';
+import { countVoters } from './voters.ts';
 
 export interface ReplacementSpec extends Omit<Replacement, 'untilMs'> {
   /** The ID of the tenant that the caller expects to have the name. */

@@ -59,7 +59,6 @@ import {
 import { writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
 import { usedKey } from '../rows/used.ts';
-import { needsRecord, recordIfLost } from '../tenants/unrecorded.ts';
 import { counterWrites, noWrites } from './daily.ts';
 import { registryFindsLeader } from './leader-check.ts';
 import { relistImplicit } from './relist.ts';
@@ -72,9 +71,13 @@ const recentMs = 300_000;
 
 /**
  * Called at a member (control/member-control.ts), which reports again if this throws. It usually takes one read and one
- * commit. If the tenant has lost its name, only the counters are stored.
+ * commit. If the tenant has lost its name, only the counters are stored. `register` may give such a tenant a record first.
  */
-export async function reportUsage(env: ControlEnv, report: MemberReport): Promise<void> {
+export async function reportUsage(
+  env: ControlEnv,
+  report: MemberReport,
+  register?: (context: ControlContext) => Promise<void>,
+): Promise<void> {
   const { days = [], unlessReportedBy, ...rest } = report;
   const { id, name, bytes } = rest;
   const usage = 'atMs' in rest ? rest : null;
@@ -91,8 +94,8 @@ export async function reportUsage(env: ControlEnv, report: MemberReport): Promis
     const isHidden =
       mayBeImplicit(rest) && !(await read(tenantKey(name))) && (await read(retiredKey(name)));
     if (isHidden && (await relistImplicit(context, name))) read = await readAhead(context, keys);
-    if (usage && needsRecord(id) && (await readStored(read, usage)) === null) {
-      await recordIfLost(context, id as TenantId);
+    if (usage && register && (await readStored(read, usage)) === null) {
+      await register(context);
       read = await readAhead(context, keys);
     }
     const counting = counterWrites(context, read, { id, name, bytes, days });

@@ -33,7 +33,7 @@ import {
   type TenantRecord,
 } from '../../control/rows/record.ts';
 import { readRecord } from '../../control/rows/records.ts';
-import { countVoters, tenantForFreeName, UnreachableSlots } from '../../control/tenants/create.ts';
+import { tenantForFreeName } from '../../control/tenants/create.ts';
 import { replaceableRecord } from '../../control/tenants/current.ts';
 import { TenantError } from '../../control/tenants/errors.ts';
 import { isAtFloor } from '../../control/tenants/floor.ts';
@@ -44,6 +44,7 @@ import { checkReplaceable } from '../../control/tenants/replace.ts';
 import { RestoredName } from '../../control/tenants/restored-name.ts';
 import { successorOf } from '../../control/tenants/successor.ts';
 import { closePredecessors } from '../../control/tenants/take-name.ts';
+import { countVoters, UnreachableSlots } from '../../control/tenants/voters.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import { groupStatus, hasDeletionTombstone, isInitialized } from '../../group/status.ts';
