@@ -6,11 +6,15 @@ import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import { onceRepeatedMs } from '../../common/protocol/limits.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Component } from '../component.ts';
-import type { ClockCheck } from '../leases/clock-check.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 
 const stepTimeoutMs = 10_000;
+
+/** Resolves to null if a majority agrees with this member's clock. */
+interface ClockCheck {
+  refusal(deadline: number): Promise<string | null>;
+}
 
 export class ResponseTrimmer implements Component {
   readonly writes = true;

@@ -9,7 +9,7 @@ import { boundsOf, isIn } from '../../../kv/common/bounds.ts';
 import type { ReplyBudget } from '../../../kv/state/reply.ts';
 import type { StateMachine } from '../../../kv/state-machine.ts';
 import { pagesPerTurn } from '../../queues/long-reads.ts';
-import type { PredictedWrite, Prediction } from './pending-commits.ts';
+import type { PredictedWrite, Prediction } from './prediction.ts';
 
 /** A run never pauses, so this limits how long its reads can hold up the member. */
 export const readBytesMax = 1024 * 1024;
