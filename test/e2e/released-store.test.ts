@@ -80,8 +80,11 @@ function unpack(name: string, directory: string): string {
   return file;
 }
 
+/** A cursor is opaque, so a response only has to have one where the release had one. */
 const readDeployment = (version: string): Deployment =>
-  JSON.parse(releasedText(`deployment-${version}.json`));
+  JSON.parse(releasedText(`deployment-${version}.json`), (name, value) =>
+    name === 'next_cursor' && typeof value === 'string' ? expect.any(String) : value,
+  );
 
 function writeFiles(files: Deployment['files'], directory = dataDir): void {
   for (const [path, contents] of Object.entries(files)) {

@@ -11,7 +11,6 @@ import { convertV4MiniflareOptions, Miniflare } from 'miniflare';
 import { expect, it, onTestFinished } from 'vitest';
 import { clientScriptModule } from '../../scripts/build-client-script.ts';
 import { workerBuild } from '../../scripts/build-worker.ts';
-import type { MemberStatus } from '../../src/common/protocol/member.ts';
 import { isBrowserMissing, openBrowser, withPage } from '../support/browser.ts';
 
 const steps = readFileSync('docs/start/ticket-shop.md', 'utf8').split('\n## ').slice(1);
@@ -66,12 +65,9 @@ async function expectRush(step: string, { host, origin }: URL): Promise<void> {
     shown.replace(/\d+/g, (count) => `${Number(count) / scale}`),
   );
 
-  // Only a procedure that the leader has run makes the tenant adopt rules 20.
   const headers = { authorization: 'Bearer sesame' };
-  const status = await fetch(`${origin}/kv/v1/status`, { headers });
-  const { members } = await status.json<{ members: MemberStatus[] }>();
-  const hasAdopted = members.some(({ rules }) => (rules?.applied ?? 0) >= 20);
-  expect(hasAdopted).toBe(isProcedure);
+  const metrics = await (await fetch(`${origin}/kv/metrics`, { headers })).text();
+  expect(/^quorate_member_procedure_runs_total/m.test(metrics)).toBe(isProcedure);
 }
 
 async function expectLivePage(step: string, url: URL): Promise<void> {

@@ -22,7 +22,7 @@ const writes: readonly Step[] = [
   ['PUT', '/v1/kv/Z%C3%BCrich%FF', '€'.repeat(50)],
   ['PUT', '/v1/kv/leased?lease=7', 'up'],
   ['PUT', '/v1/kv/session?ttl=30m', 'ann'],
-  ['POST', '/v1/touch/session', { ttl: '1h' }],
+  ['POST', '/v1/txn', { then: [{ type: 'touch', key: 'session', ttl: '1h' }] }],
   ['POST', '/v1/increment/count', { by: -3 }],
   ['POST', '/v1/increment/rate', { ttl: '1h', max: 1 }],
   [
