@@ -22,7 +22,10 @@ function open(env, intercept, options) {
       intercept(messageOf(init), () => env.RAFT_NODE.get(...args).fetch(url, init)),
   });
   const RAFT_NODE = { get, idFromName: (name) => env.RAFT_NODE.idFromName(name) };
-  return connect(openStore({ RAFT_NODE }, 'default', options), { attemptTimeout: '30s' });
+  return connect(openStore({ RAFT_NODE }, 'default', options), {
+    attemptTimeout: '30s',
+    once: false,
+  });
 }
 
 /** Unlike a shared promise, this stops when its request is cancelled. */

@@ -373,7 +373,7 @@ describe('locks', () => {
     const waiter = start(['lock', 'locks/stuck']);
     await expect
       .poll(async () => (await run(['locks', 'locks/stuck'])).out)
-      .toMatch(/blocked_by\nstuck +- .* stuck\/data\n$/);
+      .toMatch(/blocked_by\nlocks\/stuck +- .* locks\/stuck\/data\n$/);
     expect(await run(['unlock', 'locks/stuck'])).toMatchObject({
       code: 1,
       errors: expect.stringContaining('locks/stuck/data'),
@@ -383,14 +383,28 @@ describe('locks', () => {
     await once(waiter, 'exit');
   });
 
+  it('a name without the segment locks needs --any-name', async () => {
+    const args = ['lock', 'carts/1', '--wait', '0s'];
+    expect(await run([...args, '--', 'true'])).toMatchObject({
+      code: 2,
+      errors: expect.stringMatching(/locks\/carts\/1.*--any-name/),
+    });
+    expect((await run([...args, '--any-name', '--', 'true'])).code).toBe(0);
+  });
+
   it('a command runs while the lock is held, and its exit code is passed on', async () => {
-    const script = 'echo $QUORATE_FENCE; exit 7';
+    const script = 'echo $QUORATE_FENCE $QUORATE_LOCK; exit 7';
     const result = await run(['lock', 'locks/job', '--', 'sh', '-c', script]);
-    expect(result).toMatchObject({ code: 7, out: expect.stringMatching(/^job=\d+\n$/) });
+    expect(result).toMatchObject({
+      code: 7,
+      out: expect.stringMatching(
+        /^locks%2Fjob=(\d+) {"name":"locks\/job","token":\1,"lease":.*}\n$/,
+      ),
+    });
     const holder = start(['lock', 'locks/job']);
     await once(holder.stdout, 'data');
     expect((await run(['lock', 'locks/job', '--wait', '0s', '--', 'true'])).code).toBe(1);
-    expect((await run(['locks'])).out).toMatch(/^name .*waiting\njob .* 0\n$/);
+    expect((await run(['locks'])).out).toMatch(/^name .*waiting\nlocks\/job .* 0\n$/);
     holder.kill('SIGTERM');
     expect((await once(holder, 'exit'))[0]).toBe(0);
     expect((await run(['lock', 'locks/job', '--wait', '0s', '--', 'true'])).code).toBe(0);
@@ -427,7 +441,7 @@ describe('locks', () => {
       // The command inherits stdout, so the pipe closes only when it has exited.
       const holder = start([
         'lock',
-        signal,
+        `locks/${signal}`,
         '--ttl',
         '1h',
         '--',

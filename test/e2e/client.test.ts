@@ -63,7 +63,7 @@ it.each(Object.entries(faults))(
       const setter = (async () => {
         for (let n = 1; n <= rounds; n++) {
           try {
-            await db.put('flags/n', n);
+            await db.put('flags/n', n, { once: false });
             plain.acknowledged += 1;
           } catch (error) {
             expect((error as QuorateError).outcome).toBe('unknown');
@@ -123,7 +123,7 @@ it('the client waits for a paused service, and does not resend a write that may 
     await connect(url, { timeout: '60s' }).put('a', 0);
     const db = connect(url, { attemptTimeout: '1s', timeout: '60s', breaker: false });
     process.kill(pid, 'SIGSTOP');
-    const plain = db.put('a', 1).catch((error: QuorateError) => error);
+    const plain = db.put('a', 1, { once: false }).catch((error: QuorateError) => error);
     const once = db.put('b', 1, { once: true });
     const read = db.get('a');
     expect(await plain).toMatchObject({ code: 'no-answer', outcome: 'unknown' });
@@ -151,7 +151,7 @@ it('a full tenant rejects writes with space-quota, and still serves reads', asyn
 it('a configuration follows a recreated tenant, although its revisions are lower', async () => {
   await withServer({}, async (server) => {
     const db = connect(server.url, { breaker: false, timeout: '60s' });
-    for (let n = 0; n < 20; n++) await db.put('flags/n', n);
+    for (let n = 0; n < 20; n++) await db.put('flags/n', n, { once: false });
     const flags = await db.config<{ n: number }>('flags/');
     await server.kill9();
     for (const name of readdirSync(server.dataDir))

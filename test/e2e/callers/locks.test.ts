@@ -55,7 +55,7 @@ describe.each(['store', 'binding'] as const)('via %s', (via) => {
       const isSurvived = kind === 'disconnect' || kind === 'loss';
       const names: string[] = [];
       await atEachCall(kind, (fault) => {
-        names.push(randomUUID());
+        names.push(`locks/${randomUUID()}`);
         const args = {
           name: names.at(-1),
           ttl: isSurvived ? '1h' : '2s',
@@ -138,7 +138,7 @@ it.concurrent.each(['store', 'binding'] as const)(
 );
 
 it('with openStore, a long wait ends abandoned requests, and the others keep their order', async () => {
-  const [name, key] = [randomUUID(), randomUUID()];
+  const [name, key] = [`locks/${randomUUID()}`, randomUUID()];
   const holder = await hold(name);
   await rig.db.put(key, { claim: '0'.repeat(32) });
   const options = { via: 'store', waitUntilMs: waits.job } as const;
@@ -199,7 +199,11 @@ it('locks stay exclusive and become free while waiters fail and leaders crash', 
 });
 
 it('20 concurrent requests run the work once, with at most 60 calls', async () => {
-  const run = { program: 'remember', args: { name: randomUUID(), ttl: '5m' }, via: 'binding' };
+  const run = {
+    program: 'remember',
+    args: { name: `locks/${randomUUID()}`, ttl: '5m' },
+    via: 'binding',
+  };
   const reports = await rig.runTogether(Array(20).fill(run));
   expect(reports.map(({ value }) => value)).toEqual(Array(20).fill(1));
   // The work itself counts as a call.

@@ -58,7 +58,10 @@ const interfaces = {
     (_, key) => raw(keptStore, 'POST', `increment/${key}`),
     async (_, key) => (await raw(keptStore, 'GET', `kv/${key}`))?.value,
   ],
-  client: [({ db }, key) => db.increment(key), async ({ db }, key) => (await db.get(key))?.text()],
+  client: [
+    ({ db }, key) => db.increment(key, { once: false }),
+    async ({ db }, key) => (await db.get(key))?.text(),
+  ],
   once: [
     ({ db }, key) => db.increment(key, { once: true }),
     async ({ db }, key) => (await db.get(key, { consistency: 'session' }))?.text(),

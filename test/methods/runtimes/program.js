@@ -27,7 +27,7 @@ assert.notEqual(timers.size, 0);
 assert.deepEqual(await all, expected);
 assert.equal((await db.config('flags/', { maxAge: '1h' })).get('beta'), false);
 
-const behind = (first) => connect([first, env.SERVICE], { tenant: env.TENANT });
+const behind = (first) => connect([first, env.SERVICE], { tenant: env.TENANT, once: false });
 assert.equal((await behind(env.STOPPED).increment('n')).value, 1);
 assert.equal((await behind(env.WITHOUT_TLS).increment('n')).value, 2);
 await assert.rejects(behind(env.BROKEN).increment('n'), { outcome: 'unknown' });
@@ -35,7 +35,7 @@ assert.equal((await behind(env.BROKEN).increment('n')).value, 3);
 assert.equal((await behind(env.SILENT).get('n', { timeout: '3s' })).value, '3');
 
 // Each write loses the connection that the read has opened, and the runtime must not resend it.
-const forgetful = connect(env.FORGETFUL);
+const forgetful = connect(env.FORGETFUL, { once: false });
 for (const [method, ...args] of [
   ['put', 'a', '1'],
   ['delete', 'a'],

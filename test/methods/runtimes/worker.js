@@ -23,7 +23,7 @@ const routes = {
     return (await connect(service, { tenant, cf }).config('flags/', options)).get('beta');
   },
   count: () =>
-    connect([env.STOPPED, env.SERVICE], { tenant })
+    connect([env.STOPPED, env.SERVICE], { tenant, once: false })
       .increment('n')
       .then(
         ({ value }) => value,

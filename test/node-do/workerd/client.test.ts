@@ -89,7 +89,9 @@ describe('in a page', () => {
     const db = connect('http://quorate/t/refused');
     const watch = db.watch({ key: 'a', from: 2 });
     const other = watch.next();
-    await expect(db.watch({ key: '' }).next()).rejects.toMatchObject({ code: 'bad-request' });
+    await expect(db.watch({ key: 'a', from: -1 }).next()).rejects.toMatchObject({
+      code: 'bad-request',
+    });
     await db.put('a', '1');
     expect((await other).value?.events).toMatchObject([{ key: 'a' }]);
     expect(PageSocket.opened.length).toBe(1);

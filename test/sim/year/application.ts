@@ -43,12 +43,12 @@ export class Application {
     return bytes;
   }
 
-  connect(tenant?: string): Client {
+  connect(options: { readonly tenant?: string } = {}): Client {
     const fetch = (url: string, init: object = {}) => {
       this.requests += 1;
       return this.nodes.stream(new Request(url, init));
     };
-    return connect({ fetch }, { token: 'secret', tenant });
+    return connect({ fetch }, { token: 'secret', ...options });
   }
 
   /** Repeats `work` after transient errors. Returns false if the tenant is full, and has reason to be. */

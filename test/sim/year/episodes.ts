@@ -128,7 +128,7 @@ const cloneWithWrongClock: Episode = async (app) => {
   const cloned = await nodes.request('POST', '/admin/tenants/default/clone', { as: name });
   expect(cloned?.status, cloned?.json?.detail).toBeLessThan(300);
   await nodes.sleep(minute);
-  await app.audit(app.connect(name));
+  await app.audit(app.connect({ tenant: name }));
   await nodes.request('DELETE', path);
   await nodes.request('DELETE', `${path}?purge=1&id=${cloned?.json.id}`);
   nodes.setClock(1, 0);
