@@ -55,6 +55,11 @@ const mistakes: [string, Call][] = [
       (db) => db.txn({ [branch]: [{ type: 'increment', key: 'n', ...limit }, put] }),
     ]),
   ),
+  ...[-1, 1.5, '3'].map((from): [string, Call] => [
+    'option "from"',
+    (db) => db.watch({ key: 'k', from }).next(),
+  ]),
+  ['option "only"', (db) => db.watch({ key: 'k', only: 'puts' }).next()],
   ["such as '60s'", (db) => db.put('k', 1, { ttl: 60 })],
   ...['by', 'min', 'max'].flatMap((name): [string, Call][] => [
     [`empty "${name}"`, (db) => db.increment('k', { [name]: none })],

@@ -89,7 +89,7 @@ describe('in a page', () => {
     const db = connect('http://quorate/t/refused');
     const watch = db.watch({ key: 'a', from: 2 });
     const other = watch.next();
-    await expect(db.watch({ key: 'a', only: 'other' as never }).next()).rejects.toMatchObject({
+    await expect(db.watch({ start: 'b', end: 'a' }).next()).rejects.toMatchObject({
       code: 'bad-request',
     });
     await db.put('a', '1');
