@@ -4,7 +4,7 @@
  *
  * The whole route is in the URL fragment, so key names never reach a server's log.
  */
-import { signal } from '@preact/signals';
+import { computed, signal } from '@preact/signals';
 import { keyInHash, keyOfHash } from './names.ts';
 import { hostTenant } from './service.ts';
 
@@ -34,9 +34,20 @@ export function navigate(change: Partial<Route>, mode: 'push' | 'replace' = 'pus
   route.value = next;
 }
 
-/** An action that finishes after the user has left its page must not navigate. */
-export const isCurrentPage = (tenant: string, page: string): boolean =>
-  route.value.tenant === tenant && route.value.page === page;
+/** The tenant, the page and the selection. Options, such as the revision, don't start a new view. */
+export const view = computed(() => hrefOf({ ...route.value, options: {} }));
+
+let viewController = new AbortController();
+view.subscribe(() => {
+  viewController.abort();
+  viewController = new AbortController();
+});
+
+/**
+ * Returns a signal that is aborted when the user leaves the current view. An action takes it before
+ * its first request. Once it is aborted, the action must not navigate or open a dialog.
+ */
+export const currentView = (): AbortSignal => viewController.signal;
 
 /** Returns the `href` of a route. Real links can also be opened in another tab. */
 export function hrefOf({ tenant, page, path, options }: Route): string {

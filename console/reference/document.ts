@@ -39,6 +39,7 @@ interface Operation {
    * The error codes specific to this operation, in addition to those that any request can return.
    */
   readonly 'x-problems': readonly string[];
+  readonly 'x-destructive': boolean;
 }
 
 export interface Problem {

@@ -56,7 +56,10 @@ export function Reference(): JSX.Element {
   }, [title]);
   return (
     <div class="frame">
-      <Header isApi={isApi} hasTenantField={hostTenant === null && !chapter} />
+      <Header
+        isApi={isApi}
+        hasTenantField={hostTenant === null && !chapter && !call?.tags.includes('admin')}
+      />
       {needsSignIn.value ? (
         <SignIn tenant={tenant} />
       ) : data && isKnown ? (

@@ -12,6 +12,8 @@ export interface Draft {
 }
 
 export interface Request {
+  /** Why the request would not reach the path that the reader means, or null if it can be sent. */
+  readonly fault: string | null;
   readonly method: string;
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
@@ -58,23 +60,34 @@ export function draftOf(call: Call): Draft {
 const encoded = (text: string): string =>
   encodeURIComponent(text).replaceAll('%2F', '/').replaceAll('%3A', ':').replaceAll("'", '%27');
 
+/** Browsers resolve `.` and `..`, and a proxy may merge consecutive slashes. Either would change the key. */
+const pathSegmentsOf = (text: string): string =>
+  /(^|\/)\.\.?(\/|$)/.test(text)
+    ? encoded(text).replaceAll('/', '%2F')
+    : encoded(text).replace(/(?<=^|\/)\//g, '%2F');
+
 /** A path without a tenant refers to `default`, or to the token's tenant. */
-const serviceOf = (tenant: string): string => (tenant === defaultTenant ? root : baseOf(tenant));
+export const serviceOf = (tenant: string): string =>
+  tenant === defaultTenant ? root : baseOf(tenant);
 
 export function requestOf(call: Call, { values, body }: Draft, tenant: string): Request {
   const given = Object.entries(values).flatMap(([name, value]) => {
     const [location, ...rest] = name.split(' ');
     return value === '' ? [] : [{ place: location, name: rest.join(' '), value }];
   });
-  const path = call.path.replace(/\{(\w+)\}/g, (_, name) =>
-    // A proxy may merge consecutive slashes, which would change the key.
-    encoded(values[parameterKey('path', name)] ?? '').replace(/(?<=^|\/)\//g, '%2F'),
+  const inPath = (name: string) => values[parameterKey('path', name)] ?? '';
+  const path = call.path.replace(/\{(\w+)\}/g, (_, name) => pathSegmentsOf(inPath(name)));
+  const unsendable = call.parameters.find(
+    ({ in: location, name }) => location === 'path' && /^\.{0,2}$/.test(inPath(name)),
   );
   const query = given
     .filter(({ place: location }) => location === 'query')
     .map(({ name, value }) => `${name}=${encoded(value)}`);
   const headers = given.filter(({ place: location }) => location === 'header');
   return {
+    fault: unsendable
+      ? `The parameter ${unsendable.name} is part of the path, so it cannot be empty, “.” or “..”.`
+      : null,
     method: call.method,
     url: `${path.startsWith('/v1/') ? serviceOf(tenant) : root}${path}${query.length > 0 ? `?${query.join('&')}` : ''}`,
     headers: Object.fromEntries(headers.map(({ name, value }) => [name, value])),

@@ -7,8 +7,8 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { hrefOf } from '../core/route.ts';
 import { pretty } from '../pages/keys/text/json.ts';
 import { Choice } from '../shared/choice.tsx';
-import { confirmAction } from '../shared/confirm.tsx';
 import { Example } from '../shared/example.tsx';
+import { confirmRequest } from './confirm-request.ts';
 import type { Call } from './document.ts';
 import { clientSnippet, curlSnippet, fetchSnippet, type Request } from './request.ts';
 import { ResponseView } from './response.tsx';
@@ -31,8 +31,8 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
   const [isBusy, setBusy] = useState(false);
   useEffect(() => () => inFlight.current?.abort(), []);
   const run = async () => {
-    const detail = `This sends a real request, which can delete data: ${request.method} ${request.url}`;
-    if (isDestructive(call) && !(await confirmAction({ action: 'Send request', detail }))) return;
+    if (request.fault) return setFault(request.fault);
+    if (call['x-destructive'] && !(await confirmRequest(call, request, tenant))) return;
     const controller = new AbortController();
     inFlight.current = controller;
     setBusy(true);
@@ -90,10 +90,6 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
     </section>
   );
 }
-
-const isDestructive = ({ method, path }: Call): boolean =>
-  method === 'DELETE' ||
-  (method !== 'GET' && /\/(txn|revert|compact|recover|restore|purge|snapshot)$/.test(path));
 
 /** Reformats a JSON body to fit in the column next to the description. */
 const narrow = (request: Request): Request => ({

@@ -1,11 +1,12 @@
 /** The dialog that every destructive action shows before it runs. */
 
-import { computed, signal } from '@preact/signals';
+import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { V1 } from '../../src/common/responses/v1.ts';
-import { hrefOf, route } from '../core/route.ts';
-import { baseOf, call } from '../core/service.ts';
+import { currentView, route, view } from '../core/route.ts';
+import { baseOf, call, needsSignIn } from '../core/service.ts';
+import { useBusy } from './busy.ts';
 import { Dialog } from './dialog.tsx';
 
 export interface Confirmation {
@@ -13,39 +14,54 @@ export interface Confirmation {
   readonly action: string;
   /** The consequences, in a sentence or two. */
   readonly detail: string;
-  /** A tenant's name, which the user must type first. */
-  readonly nameToType?: string | undefined;
+  /** The tenant that the action changes. The default is the tenant of the page, if it has one. */
+  readonly tenant?: string | null;
+  /** When the user must type the tenant's name first. */
+  readonly requiresName?: 'always' | 'in-production' | 'never';
 }
 
-type Pending = Confirmation & { readonly resolve: (isConfirmed: boolean) => void };
+interface Pending extends Confirmation {
+  readonly nameToType: string;
+  readonly resolve: (isConfirmed: boolean) => void;
+}
 
 const pending = signal<Pending | null>(null);
 
-// A confirmation belongs to what was selected when it opened, so navigating cancels it.
-computed(() => hrefOf({ ...route.value, options: {} })).subscribe(() => {
+view.subscribe(() => {
   pending.peek()?.resolve(false);
   pending.value = null;
 });
 
-export function confirmAction(confirmation: Confirmation): Promise<boolean> {
+/**
+ * A confirmation belongs to the view in which the user started the action, and leaving that view
+ * cancels it. An action that sends a request first passes that view as `origin`.
+ */
+export async function confirmAction(
+  confirmation: Confirmation,
+  origin = currentView(),
+): Promise<boolean> {
+  const { tenant = route.peek().tenant, requiresName } = confirmation;
+  const isGuarded =
+    requiresName === 'always' ||
+    (requiresName === 'in-production' && tenant !== null && (await mayBeProduction(tenant)));
+  if (origin.aborted || needsSignIn.peek()) return false;
   pending.peek()?.resolve(false);
   return new Promise((resolve) => {
-    pending.value = { ...confirmation, resolve };
+    pending.value = { ...confirmation, tenant, nameToType: (isGuarded && tenant) || '', resolve };
   });
 }
 
-/** The tenant's name if it is labeled `production`, or if that cannot be determined. */
-export async function productionName(tenant: string): Promise<string | undefined> {
-  const url = `${baseOf(tenant)}/v1/me?production=1`;
-  const me = await call<V1['me']>(url).catch(() => null);
-  return me && !me.production ? undefined : tenant;
+/** Whether the tenant is labeled `production`, or that cannot be determined. */
+export async function mayBeProduction(tenant: string): Promise<boolean> {
+  const me = await call<V1['me']>(`${baseOf(tenant)}/v1/me?production=1`).catch(() => null);
+  return me === null || me.production === true;
 }
 
 export function Confirm(): JSX.Element | null {
   return pending.value && <ConfirmDialog key={pending.value} {...pending.value} />;
 }
 
-function ConfirmDialog({ action, detail, nameToType = '', resolve }: Pending): JSX.Element {
+function ConfirmDialog({ action, detail, tenant, nameToType, resolve }: Pending): JSX.Element {
   const [text, setText] = useState('');
   const close = (isConfirmed: boolean) => {
     pending.value = null;
@@ -60,6 +76,11 @@ function ConfirmDialog({ action, detail, nameToType = '', resolve }: Pending): J
           if (text === nameToType) close(true);
         }}
       >
+        {tenant && (
+          <p class="lead">
+            Tenant: <b>{tenant}</b>
+          </p>
+        )}
         <p class="lead">{detail}</p>
         {nameToType && (
           <>
@@ -100,11 +121,13 @@ export function ConfirmButton({
   onConfirm,
   ...confirmation
 }: ConfirmButtonProps): JSX.Element {
-  const run = async () => {
-    if (await confirmAction(confirmation)) onConfirm();
+  const [isBusy, run] = useBusy();
+  const confirm = async () => {
+    if (await confirmAction(confirmation)) await onConfirm();
   };
+  // A disabled button could not take the focus back from the dialog.
   return (
-    <button type="button" class="is-bad" onClick={() => void run()}>
+    <button type="button" class="is-bad" aria-busy={isBusy} onClick={() => run(confirm)}>
       {label}
     </button>
   );

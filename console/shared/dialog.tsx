@@ -1,4 +1,4 @@
-/** A modal dialog. Escape or a click outside closes it. */
+/** A modal dialog. Escape closes it, and so does a click outside unless its form has been edited. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 
@@ -10,6 +10,9 @@ interface DialogProps {
 
 export function Dialog({ title, onClose, children }: DialogProps): JSX.Element {
   const ref = useRef<HTMLDialogElement>(null);
+  const isEdited = useRef(false);
+  // A drag that starts inside and ends outside also counts as a click on the backdrop.
+  const isPressedOutside = useRef(false);
   // A layout effect opens the dialog in time to receive the next keystroke.
   useLayoutEffect(() => ref.current?.showModal(), []);
   return (
@@ -19,7 +22,15 @@ export function Dialog({ title, onClose, children }: DialogProps): JSX.Element {
       class="dialog"
       aria-label={title}
       onClose={onClose}
-      onClick={(event) => event.target === ref.current && onClose()}
+      onInput={({ target }) => {
+        isEdited.current ||= target instanceof Element && target.closest('form') !== null;
+      }}
+      onMouseDown={({ target, detail: clicks }) => {
+        isPressedOutside.current = target === ref.current && clicks < 2;
+      }}
+      onClick={({ target }) => {
+        if (target === ref.current && isPressedOutside.current && !isEdited.current) onClose();
+      }}
     >
       <div class="dialog-inside">
         <h1>{title}</h1>

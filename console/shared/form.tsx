@@ -1,6 +1,8 @@
 /** A form that shows the error of a failed request, and cannot be submitted twice. */
+
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
+import { useBusy } from './busy.ts';
 import './form.css';
 import { notifyError } from './toasts.tsx';
 
@@ -22,13 +24,12 @@ interface FormProps {
 }
 
 export function Form({ submitLabel, onSubmit, onCancel, children }: FormProps): JSX.Element {
-  const [isBusy, setBusy] = useState(false);
+  const [isBusy, run] = useBusy();
   const [fault, setFault] = useState('');
   const [closed] = useState(() => new AbortController());
   useLayoutEffect(() => () => closed.abort(), []);
   const submit = async (form: HTMLFormElement) => {
     const texts = [...new FormData(form)].map(([name, value]) => [name, String(value)]);
-    setBusy(true);
     setFault('');
     try {
       await onSubmit(Object.fromEntries(texts), closed.signal);
@@ -36,14 +37,13 @@ export function Form({ submitLabel, onSubmit, onCancel, children }: FormProps): 
       if (closed.signal.aborted) notifyError(error, `${submitLabel} failed`);
       else setFault((error as Error).message);
     }
-    setBusy(false);
   };
   return (
     <form
       class="form"
       onSubmit={(event) => {
         event.preventDefault();
-        if (!isBusy) void submit(event.currentTarget);
+        run(() => submit(event.currentTarget));
       }}
     >
       {children}

@@ -1,20 +1,21 @@
 /** A one-line notification about what has just happened, with an Undo button where possible. */
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
-import { isCurrentPage } from '../core/route.ts';
+import { route } from '../core/route.ts';
 import { recheckTenant } from '../core/service.ts';
 
 export interface Toast {
   readonly text: string;
+  /** An error stays until the user dismisses it. */
   readonly isError?: boolean;
-  readonly undo?: Undo | undefined;
-}
-
-/** Offered only on the page where the action was taken. */
-interface Undo {
-  readonly tenant: string;
-  readonly page: string;
-  readonly run: () => void;
+  /** A progress report stays until the next notification. */
+  readonly isProgress?: boolean;
+  /** The tenant that it is about, which is named if the user has left its `page`. */
+  readonly tenant?: string;
+  /** The default is the Keys page. */
+  readonly page?: string;
+  /** Offered only on that page. */
+  readonly undo?: (() => void) | undefined;
 }
 
 const shownMs = 6_000;
@@ -26,7 +27,8 @@ export function notify(toast: Toast | null): void {
   if (toast?.isError) recheckTenant();
   currentToast.value = toast;
   clearTimeout(timer);
-  timer = setTimeout(() => (currentToast.value = null), toast?.undo ? undoMs : shownMs);
+  if (!toast || toast.isError || toast.isProgress) return;
+  timer = setTimeout(() => (currentToast.value = null), toast.undo ? undoMs : shownMs);
 }
 
 export const notifyError = (error: unknown, summary = 'The request failed'): void =>
@@ -38,21 +40,28 @@ export const notifyError = (error: unknown, summary = 'The request failed'): voi
 export function Toasts(): JSX.Element {
   const toast = currentToast.value;
   const undo = toast?.undo;
-  const isElsewhere = undo && !isCurrentPage(undo.tenant, undo.page);
+  const { tenant, page } = route.value;
+  const isElsewhere =
+    toast?.tenant !== undefined && (toast.tenant !== tenant || page !== (toast.page ?? 'keys'));
   return (
     <div class="notes" role="status">
       {toast && (
         <div class={toast.isError ? 'note is-bad' : 'note'}>
-          <span>{isElsewhere ? `${undo.tenant}: ${toast.text}` : toast.text}</span>
+          <span>{isElsewhere ? `${toast.tenant}: ${toast.text}` : toast.text}</span>
           {undo && !isElsewhere && (
             <button
               type="button"
               onClick={() => {
                 notify(null);
-                undo.run();
+                undo();
               }}
             >
               Undo
+            </button>
+          )}
+          {toast.isError && (
+            <button type="button" onClick={() => notify(null)}>
+              Dismiss
             </button>
           )}
         </div>

@@ -2,6 +2,9 @@ import { expect, test } from 'vitest';
 import { isProductionByLabels } from '../../src/control/tenants/production.ts';
 
 test.each([
+  [{ stage: 'Production' }, true],
+  [{ stage: ' production ' }, true],
+  [{ Production: ' No' }, false],
   [{}, false],
   [{ stage: 'production' }, true],
   [{ production: '' }, true],

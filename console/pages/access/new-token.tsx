@@ -34,7 +34,10 @@ export function NewToken({ tenant, isLink, onCreated, onClose }: NewTokenProps):
   const target = tenant ?? 'the admin API';
   const create = async (fields: Readonly<Record<string, string>>) => {
     const { name = '', form = '', prefixes = '', ttl = '' } = fields;
-    const named = prefixes.split(/\r?\n/).filter(Boolean);
+    const named = prefixes
+      .split('\n')
+      .map((line) => line.trim())
+      .filter(Boolean);
     const link = form === 'link';
     const body = {
       name,

@@ -28,7 +28,7 @@ export function UserForm({ tenant, target, onDone, onClose }: UserFormProps): JS
     else if (kind === 'password') await change('user/changepw', { name, password });
     else {
       if (existingName === undefined) await change('role/add', { name });
-      await change('role/grant', { name, perm: { permType, ...prefixRange(prefix) } });
+      await change('role/grant', { name, perm: { permType, ...prefixRange(prefix.trim()) } });
     }
     onDone();
   };

@@ -77,6 +77,7 @@ function confirmReplacement({ tenant, taken_at: takenAt, owner }: Backup): Promi
   return confirmAction({
     action: "Replace the tenant's data",
     detail: `${loss} Its history is discarded, its API tokens stop working, and its watches are canceled. You can undelete the replaced data until it is purged, after 7 days by default.`,
-    nameToType: tenant,
+    tenant,
+    requiresName: 'always',
   });
 }

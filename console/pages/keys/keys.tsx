@@ -9,13 +9,13 @@ import { route } from '../../core/route.ts';
 import { isRetryable } from '../../core/service.ts';
 import { Waiting } from '../../shared/query.tsx';
 import { Detail } from './detail/detail.tsx';
-import { edit } from './edit/drafts.ts';
+import { edit, openNewKey } from './edit/drafts.ts';
 import './keys.css';
 import { KeyList } from './list/key-list.tsx';
 import { RangePicker } from './list/range-picker.tsx';
 import { covers, displayRange, keyScopeOf } from './state/key-scope.ts';
 import { Store } from './state/store.ts';
-import { goTo, query, revisionRange, task } from './state/view.ts';
+import { closeTask, goTo, query, revisionRange, task } from './state/view.ts';
 import { jump, Timeline } from './timeline/timeline.tsx';
 
 export function Keys({ tenant, caller }: PageProps): JSX.Element {
@@ -57,7 +57,7 @@ function RangeBrowser({ tenant, range, caller, onLeave }: RangeBrowserProps): JS
     setStore(next);
     return () => {
       next.close();
-      task.value = null;
+      closeTask();
       query.value = '';
     };
   }, []);
@@ -77,14 +77,10 @@ function KeysLayout({
   useEffect(() => store.show(at), [store, at]);
   const create = () => {
     if (at === null && store.mayWriteAny)
-      task.value = {
-        kind: 'new',
-        name: path ? folderOf(`${path}-`) : store.scope.prefix,
-        text: '',
-      };
+      openNewKey(store, { name: path ? folderOf(`${path}-`) : store.scope.prefix, text: '' });
   };
   const leave = () => {
-    if (task.peek()) task.value = null;
+    if (task.peek()) closeTask();
     else if (at !== null) goTo({ at: null, to: null });
   };
   useShortcuts([

@@ -7,7 +7,7 @@ import type { PageProps } from '../../core/page-props.ts';
 import { adminBase, baseOf, call, hostTenant, isDevServer } from '../../core/service.ts';
 import { Freshness } from '../../live/pause.tsx';
 import { Badge } from '../../shared/badge.tsx';
-import { confirmAction, productionName } from '../../shared/confirm.tsx';
+import { confirmAction } from '../../shared/confirm.tsx';
 import { Curl } from '../../shared/example.tsx';
 import { Stale, Waiting } from '../../shared/query.tsx';
 import { MoveCommand } from '../../shared/region-risk.tsx';
@@ -74,11 +74,8 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
   const transferLeadership = async (to: number) => {
     try {
       await call(`${baseOf(tenant)}/v1/leader`, { method: 'POST', body: { to } });
-      const undo =
-        leader === null
-          ? undefined
-          : { tenant, page: 'members', run: () => void transferLeadership(leader) };
-      notify({ text: `Member ${to} is now the leader.`, undo });
+      const undo = leader === null ? undefined : () => void transferLeadership(leader);
+      notify({ text: `Member ${to} is now the leader.`, tenant, page: 'members', undo });
     } catch (error) {
       notifyError(error, `Could not transfer leadership to member ${to}`);
     }
@@ -144,8 +141,8 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
         <Editor
           tenant={placement}
           hasRegions={hasRegions}
-          confirm={async (action, detail) =>
-            confirmAction({ action, detail, nameToType: await productionName(tenant) })
+          confirm={(action, detail) =>
+            confirmAction({ action, detail, requiresName: 'in-production' })
           }
           onChanged={refetch}
           onClose={() => setDialog(null)}

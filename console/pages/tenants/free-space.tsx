@@ -5,6 +5,7 @@ import { useState } from 'preact/hooks';
 import type { Overview } from '../../../src/common/responses/overview.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { caller } from '../../core/caller.ts';
+import { currentView } from '../../core/route.ts';
 import {
   adminBase,
   baseOf,
@@ -16,7 +17,7 @@ import {
   send,
 } from '../../core/service.ts';
 import { tenantState } from '../../live/tenant-state.ts';
-import { confirmAction, productionName } from '../../shared/confirm.tsx';
+import { confirmAction } from '../../shared/confirm.tsx';
 import { Dialog } from '../../shared/dialog.tsx';
 import { focusOnMount } from '../../shared/focus.ts';
 import { Field, Form, type Submit } from '../../shared/form.tsx';
@@ -173,9 +174,12 @@ async function storageOf(tenant: string): Promise<NonNullable<Overview['storage'
 
 /** Throws only if the history is certain to be untouched. */
 async function compactHistory(tenant: string, id: string | undefined): Promise<void> {
-  const [{ revision }, nameToType] = await Promise.all([storageOf(tenant), productionName(tenant)]);
+  const origin = currentView();
+  const { revision } = await storageOf(tenant);
   const detail = `This deletes the history of ${tenant} before revision ${count(revision)}. Current values are kept, but you can no longer read, watch from or revert to an earlier revision.`;
-  if (!(await confirmAction({ action: 'Compact and delete history', detail, nameToType }))) return;
+  const action = 'Compact and delete history';
+  if (!(await confirmAction({ action, detail, tenant, requiresName: 'in-production' }, origin)))
+    return;
   if (id !== undefined && !(await hasSameId(tenant, id))) return;
   try {
     await post(tenant, '/v1/compact', { revision, physical: true });

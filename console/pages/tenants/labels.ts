@@ -7,7 +7,8 @@ export const labelsIn = (text: string): Record<string, string> =>
       .split('\n')
       .map((line) => line.trim())
       .filter(Boolean)
-      .map((line) => [line.split('=', 1)[0] ?? '', line.split('=').slice(1).join('=')]),
+      .map((line) => line.split('='))
+      .map(([label = '', ...value]) => [label.trim(), value.join('=').trim()]),
   );
 
 export const textOfLabels = (labels: Labels): string =>

@@ -6,7 +6,7 @@ import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { defaultTenant, hrefOf, navigate } from '../../core/route.ts';
 import { adminBase, call, send } from '../../core/service.ts';
 import { Badge } from '../../shared/badge.tsx';
-import { confirmAction, productionName } from '../../shared/confirm.tsx';
+import { confirmAction } from '../../shared/confirm.tsx';
 import { useQuery } from '../../shared/query.tsx';
 import { MoveCommand } from '../../shared/region-risk.tsx';
 import { Secret } from '../../shared/secret.tsx';
@@ -56,8 +56,11 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
   };
   const confirm = async (action: string, detail: string) => {
     // Only an operator may query whether a tenant is in production.
-    const nameToType = scope === 'operator' ? await productionName(name) : name;
-    return (await confirmAction({ action, detail, nameToType })) && (await hasSameId(name, id));
+    const requiresName = scope === 'operator' ? 'in-production' : 'always';
+    return (
+      (await confirmAction({ action, detail, tenant: name, requiresName })) &&
+      (await hasSameId(name, id))
+    );
   };
   const suspend = async () => {
     if (

@@ -20,15 +20,22 @@ export async function isProduction(
  * value.
  */
 export function isProductionByLabels(labels: Readonly<Record<string, string>>): boolean {
-  const { confirm } = labels;
+  const { confirm } = normalized(labels);
   return confirm === undefined ? hasProductionLabel(labels) : isYes(confirm);
 }
 
 export function hasProductionLabel(labels: Readonly<Record<string, string>>): boolean {
-  const { production } = labels;
+  const plain = normalized(labels);
+  const { production } = plain;
   return (
-    (production !== undefined && isYes(production)) || Object.values(labels).includes('production')
+    (production !== undefined && isYes(production)) || Object.values(plain).includes('production')
   );
 }
 
-const isYes = (value: string): boolean => !/^(no|false|0)$/i.test(value);
+/** Case and surrounding spaces are easy to miss in a list, so they don't turn the guard off. */
+const normalized = (labels: Readonly<Record<string, string>>): Record<string, string> =>
+  Object.fromEntries(
+    Object.entries(labels).map((pair) => pair.map((text) => text.trim().toLowerCase())),
+  );
+
+const isYes = (value: string): boolean => !/^(no|false|0)$/.test(value);

@@ -37,6 +37,8 @@ export interface Operation {
   readonly 'x-codeSamples': readonly { readonly lang: string; readonly source: string }[];
   /** The operation's own error codes, in addition to the document's `x-problems.everywhere`. */
   readonly 'x-problems': readonly string[];
+  /** Whether the operation can delete or replace data, or disrupt a tenant. */
+  readonly 'x-destructive': boolean;
 }
 
 export interface OpenApi {
@@ -141,6 +143,7 @@ function operationOf(rows: readonly [Route, ...Route[]]): Operation {
       ...(client === undefined ? [] : [{ lang: 'JavaScript', source: client }]),
     ],
     'x-problems': problemsOf(rows),
+    'x-destructive': method !== 'GET' && !described.isHarmless,
   };
 }
 

@@ -80,8 +80,11 @@ function EntryRow({ store, entry, isKey, isCurrent }: EntryProps): JSX.Element |
   if (!first) return null;
   const isMany = events.length > 1;
   const { at, to } = revisionRange();
-  const open = () =>
-    goTo({ at: revision === at ? null : revision, to }, isKey || isMany ? undefined : first.name);
+  const open = () => {
+    // The keys that a revision changed are those that differ from the revision before it.
+    if (isMany && !isKey) goTo({ at: revision - 1, to: revision < store.head ? revision : null });
+    else goTo({ at: revision === at ? null : revision, to }, isKey ? undefined : first.name);
+  };
   const isFresh = timeMs !== null && Date.now() - timeMs < freshMs;
   return (
     <li>

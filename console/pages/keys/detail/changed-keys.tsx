@@ -1,9 +1,11 @@
 /** The keys of a folder that differ between two revisions, and what a revert would do to them. */
+
 import type { JSX } from 'preact';
 import { displayName, isBelow } from '../../../core/names.ts';
-import { isCurrentPage } from '../../../core/route.ts';
+import { currentView } from '../../../core/route.ts';
+import { useBusy } from '../../../shared/busy.ts';
 import { count, pluralize } from '../../../shared/text.ts';
-import { type ChangeKind, compare } from '../state/compare.ts';
+import { type ChangeKind, compare, comparedMax } from '../state/compare.ts';
 import type { Store } from '../state/store.ts';
 import { goTo, revisionRange, select } from '../state/view.ts';
 import { ValueDifference } from '../value/difference.tsx';
@@ -29,12 +31,15 @@ export function ChangedKeys({
   const changed = [...marks].filter(([name]) => isBelow(path, name));
   const period = periodOf(at ?? store.head, to);
   const canRevert = to === null && (changed.length > 0 || !isComplete) && store.mayWrite(path);
-  const reverted = changed.filter(([name, mark]) => !isSkipped(store, name, mark));
+  // Counting needs each key's lease. The confirmation has the counts of a larger revert.
+  const counted = canRevert && isComplete && changed.length <= comparedMax ? changed : [];
+  const reverted = counted.filter(([name, mark]) => !isSkipped(store, name, mark));
   const deleted = reverted.filter(([, mark]) => mark === 'created').length;
-  const run = async () => {
+  const [isBusy, run] = useBusy();
+  const revertKeys = async () => {
+    const origin = currentView();
     const target = { tenant: store.tenant, path: path || store.scope.prefix, at: at ?? store.head };
-    if ((await revert(target)) && isCurrentPage(target.tenant, 'keys'))
-      goTo({ at: null, to: null });
+    if ((await revert(target)) && !origin.aborted) goTo({ at: null, to: null });
   };
   return (
     <section class="life">
@@ -47,10 +52,8 @@ export function ChangedKeys({
       </h2>
       {canRevert && (
         <div class="after">
-          <button type="button" class="is-main" onClick={() => void run()}>
-            {isComplete && reverted.length > 0
-              ? revertLabel(deleted, reverted.length - deleted)
-              : 'Revert…'}
+          <button type="button" class="is-main" aria-busy={isBusy} onClick={() => run(revertKeys)}>
+            {reverted.length > 0 ? revertLabel(deleted, reverted.length - deleted) : 'Revert…'}
           </button>
           <span>Nothing is written until you confirm.</span>
         </div>
@@ -76,9 +79,12 @@ export function ChangedKeys({
   );
 }
 
-/** A revert keeps a new key that has a lease. The dry run finds the other keys that it skips. */
-const isSkipped = (store: Store, name: string, mark: ChangeKind): boolean =>
-  mark === 'created' && Boolean(store.now.item(name)?.lease);
+/** A revert keeps a key that has a lease, unless the key existed without one at that revision. */
+function isSkipped(store: Store, name: string, mark: ChangeKind): boolean {
+  if (mark === 'deleted' || !store.current(name)?.lease) return false;
+  const { at } = revisionRange();
+  return mark === 'created' || Boolean(store.values.at(name, at ?? store.head)?.lease);
+}
 
 interface ChangedKeyTextProps {
   readonly store: Store;
@@ -92,10 +98,10 @@ function ChangedKeyText({ store, name, mark, isRevert }: ChangedKeyTextProps): J
   // Subscribes this row to the store: a key's lease and value can load after the first render.
   store.subscribe();
   const { at, to } = revisionRange();
+  if (isRevert && isSkipped(store, name, mark))
+    return <span class="soft">has a lease, so a revert keeps it</span>;
   if (mark !== 'changed') {
     if (!isRevert) return <span class={`is-${mark}`}>{mark} later</span>;
-    if (isSkipped(store, name, mark))
-      return <span class="soft">has a lease, so a revert keeps it</span>;
     if (mark === 'created') return <span class="is-deleted">will be deleted</span>;
     if (store.values.at(name, at ?? store.head)?.lease)
       return <span class="soft">will be restored only if its lease still exists</span>;
@@ -108,7 +114,8 @@ function ChangedKeyText({ store, name, mark, isRevert }: ChangedKeyTextProps): J
   if (!isRevert) return <ValueDifference from={then} to={later} />;
   return (
     <>
-      <span class="soft">will change:</span> <ValueDifference from={later} to={then} />
+      <span class="soft">will change{then.lease && ' only if its lease still exists'}:</span>{' '}
+      <ValueDifference from={later} to={then} />
     </>
   );
 }

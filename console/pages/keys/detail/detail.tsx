@@ -5,8 +5,7 @@ import { route } from '../../../core/route.ts';
 import { onDemand } from '../../../shared/on-demand.tsx';
 import { useQuery } from '../../../shared/query.tsx';
 import { NewKey } from '../edit/new-key.tsx';
-import { PlanView } from '../edit/plan-view.tsx';
-import { Staged } from '../edit/staged.tsx';
+import { StagedPreview, Unsaved } from '../edit/unsaved.tsx';
 import { moveWarnings } from '../state/moves.ts';
 import type { Store } from '../state/store.ts';
 import { task } from '../state/view.ts';
@@ -15,6 +14,7 @@ import { KeyView } from './key-view.tsx';
 import { Title } from './title.tsx';
 
 const Transfer = onDemand(async () => (await import('../later.ts')).Transfer);
+const DeleteFolder = onDemand(async () => (await import('../later.ts')).DeleteFolder);
 
 export function Detail({ store }: { readonly store: Store }): JSX.Element {
   const { path } = route.value;
@@ -33,9 +33,10 @@ export function Detail({ store }: { readonly store: Store }): JSX.Element {
       {isMoveKey(path) && (
         <p class="hint">Quorate records a move from Workers KV here. Do not change these keys.</p>
       )}
-      {activeTask?.kind !== 'plan' && <Staged store={store} />}
-      {activeTask?.kind === 'new' && <NewKey store={store} first={activeTask} />}
-      {activeTask?.kind === 'plan' && <PlanView store={store} plan={activeTask.plan} />}
+      <Unsaved store={store} />
+      {activeTask?.kind === 'new' && <NewKey store={store} />}
+      {activeTask?.kind === 'staged' && <StagedPreview store={store} />}
+      {activeTask?.kind === 'delete' && <DeleteFolder store={store} path={activeTask.path} />}
       {activeTask?.kind === 'transfer' && <Transfer store={store} path={activeTask.path} />}
       {!activeTask &&
         (!store.mayRead(path) ? (

@@ -1,10 +1,13 @@
 /** Shows a folder's latest changes, or its differences between two revisions. */
+
 import type { JSX } from 'preact';
 import { baseOf, token } from '../../../core/service.ts';
+import { useBusy } from '../../../shared/busy.ts';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notifyError } from '../../../shared/toasts.tsx';
+import { openNewKey } from '../edit/drafts.ts';
 import type { Store } from '../state/store.ts';
-import { previewPlan, revisionRange, task } from '../state/view.ts';
+import { revisionRange, task } from '../state/view.ts';
 import { ChangeHistory } from './change-history.tsx';
 import { ChangedKeys } from './changed-keys.tsx';
 import { Title } from './title.tsx';
@@ -50,6 +53,11 @@ function Actions({ store, path }: { readonly store: Store; readonly path: string
   const { at } = revisionRange();
   const { tenant } = store;
   const mayWrite = store.mayWrite(path) && at === null;
+  const [isExporting, run] = useBusy();
+  const exportKeys = () =>
+    import('../later.ts')
+      .then(({ download }) => download(tenant, path, at))
+      .catch((error) => notifyError(error, `Could not export from ${tenant}`));
   return (
     <>
       {mayWrite && (
@@ -57,25 +65,14 @@ function Actions({ store, path }: { readonly store: Store; readonly path: string
           {path ? 'Copy, move or import keys…' : 'Copy or import keys…'}
         </button>
       )}
-      <button
-        type="button"
-        onClick={() =>
-          void import('../later.ts')
-            .then(({ download }) => download(tenant, path, at))
-            .catch((error) => notifyError(error, 'Export failed'))
-        }
-      >
-        Export
+      <button type="button" onClick={() => run(exportKeys)}>
+        {isExporting ? 'Exporting…' : 'Export'}
       </button>
       {mayWrite && path && (
         <button
           type="button"
           class="is-bad"
-          onClick={() =>
-            void previewPlan(
-              import('../later.ts').then(({ planDelete }) => planDelete(tenant, path)),
-            )
-          }
+          onClick={() => (task.value = { kind: 'delete', path })}
         >
           Delete…
         </button>
@@ -100,9 +97,7 @@ function Empty({ store }: { readonly store: Store }): JSX.Element {
           <button
             type="button"
             class="is-main"
-            onClick={() =>
-              (task.value = { kind: 'new', name: `${scope.prefix}greeting`, text: 'hello' })
-            }
+            onClick={() => openNewKey(store, { name: `${scope.prefix}greeting`, text: 'hello' })}
           >
             Create a key <kbd>N</kbd>
           </button>

@@ -1,17 +1,27 @@
 /** Shows a key's current value, or a past value next to the current one. */
+
 import type { JSX } from 'preact';
 import { useContext, useMemo, useState } from 'preact/hooks';
-import { isCurrentPage } from '../../../core/route.ts';
+import { currentView } from '../../../core/route.ts';
 import { formatOf } from '../../../formats/format.ts';
+import { useBusy } from '../../../shared/busy.ts';
+import { confirmAction } from '../../../shared/confirm.tsx';
 import { Glow } from '../../../shared/glow.tsx';
 import { count, size } from '../../../shared/text.ts';
 import { notify, notifyError } from '../../../shared/toasts.tsx';
-import { draftOf, edit } from '../edit/drafts.ts';
+import {
+  draftOf,
+  edit,
+  hasUnsavedNewKey,
+  openNewKey,
+  setNewKey,
+  type Template,
+} from '../edit/drafts.ts';
 import { Editor } from '../edit/editor.tsx';
-import { hasStaged, stage } from '../edit/staged.tsx';
+import { stage, stagedIn } from '../edit/staged.ts';
 import { companionOf, isSameMetadata } from '../state/metadata.ts';
 import type { Store } from '../state/store.ts';
-import { goTo, revisionRange, task } from '../state/view.ts';
+import { goTo, revisionRange } from '../state/view.ts';
 import { type Item, isSameValue, itemOf } from '../state/wire.ts';
 import { isJson } from '../text/json.ts';
 import { decodeValue, editableText, Revealed } from '../value/decode.ts';
@@ -109,6 +119,7 @@ interface KeyActionsProps {
 
 function KeyActions({ store, name, item, text, metadata, isHidden }: KeyActionsProps): JSX.Element {
   const isEditable = text !== null && !isHidden;
+  const [, run] = useBusy();
   return (
     <>
       <button type="button" onClick={() => edit(store)} disabled={!isEditable}>
@@ -117,7 +128,7 @@ function KeyActions({ store, name, item, text, metadata, isHidden }: KeyActionsP
       <button
         type="button"
         disabled={!isEditable || metadata === undefined}
-        onClick={() => (task.value = { kind: 'new', name, text: text ?? '', metadata })}
+        onClick={() => void duplicate(store, { name, text: text ?? '', metadata })}
       >
         Duplicate
       </button>
@@ -125,17 +136,28 @@ function KeyActions({ store, name, item, text, metadata, isHidden }: KeyActionsP
         type="button"
         class="is-bad"
         disabled={!item}
-        onClick={() => item && void remove(store, item)}
+        onClick={() => item && run(() => remove(store, item))}
       >
         Delete
       </button>
-      {item && hasStaged(store) && (
+      {item && stagedIn(store).length > 0 && (
         <button type="button" onClick={() => stage(store, { name, before: item, after: null })}>
           Stage deletion
         </button>
       )}
     </>
   );
+}
+
+async function duplicate(store: Store, template: Template): Promise<void> {
+  const detail = 'You have started another new key, which has not been created yet.';
+  if (
+    hasUnsavedNewKey(store) &&
+    !(await confirmAction({ action: 'Discard the other key', detail }))
+  )
+    return;
+  setNewKey(store, null);
+  openNewKey(store, template);
 }
 
 const remove = (store: Store, item: Item): Promise<boolean> => {
@@ -200,7 +222,9 @@ interface PastValueProps {
 /** Shows a past value next to a later one, with a button that restores it. */
 function PastValue({ store, then, now, metadata }: PastValueProps): JSX.Element {
   const { at, to } = revisionRange();
+  const [isBusy, run] = useBusy();
   const restore = async () => {
+    const origin = currentView();
     const mutations = [
       now
         ? { name: then.name, before: now, after: then.bytes, metadata }
@@ -208,7 +232,7 @@ function PastValue({ store, then, now, metadata }: PastValueProps): JSX.Element 
     ];
     const done = `Restored the value from revision ${count(at ?? 0)}`;
     const isDone = await executePlan(store.tenant, { title: 'Restore', done, mutations });
-    if (isDone && isCurrentPage(store.tenant, 'keys')) goTo({ at: null, to: null });
+    if (isDone && !origin.aborted) goTo({ at: null, to: null });
   };
   const isRevealed = useContext(Revealed);
   const [left, right] = useMemo(
@@ -241,8 +265,8 @@ function PastValue({ store, then, now, metadata }: PastValueProps): JSX.Element 
           <button
             type="button"
             class="is-main"
-            disabled={metadata === undefined}
-            onClick={() => void restore()}
+            disabled={isBusy || metadata === undefined}
+            onClick={() => run(restore)}
           >
             {now ? 'Restore the old value' : 'Restore this key'}
           </button>
@@ -265,8 +289,9 @@ interface MissingKeyProps {
 
 function MissingKey({ store, name, now }: MissingKeyProps): JSX.Element {
   const { at } = revisionRange();
-  const deleted = store.feed(name).entries.findLast(({ events }) => !events[0]?.isPut);
-  const isDeleted = at === null && deleted !== undefined;
+  store.subscribe();
+  const last = store.feed(name).entries.at(-1);
+  const isDeleted = at === null && last?.events[0]?.isPut === false;
   return (
     <>
       <Title path={name} />
@@ -274,12 +299,12 @@ function MissingKey({ store, name, now }: MissingKeyProps): JSX.Element {
         {at !== null && now
           ? `This key did not exist at revision ${count(at)}.`
           : isDeleted
-            ? `Deleted at revision ${count(deleted.revision)}.`
+            ? `Deleted at revision ${count(last.revision)}.`
             : 'This key does not exist.'}
       </p>
       {isDeleted && (
         <div class="after">
-          <button type="button" onClick={() => goTo({ at: deleted.revision - 1, to: null })}>
+          <button type="button" onClick={() => goTo({ at: last.revision - 1, to: null })}>
             View its last value
           </button>
         </div>

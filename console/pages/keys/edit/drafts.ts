@@ -1,12 +1,17 @@
-/** Unsaved edits of values. A draft survives selecting another key and losing the connection. */
+/** Unsaved edits and new keys, by tenant. A draft survives selecting another key and losing the connection. */
+
 import { signal } from '@preact/signals';
+import type { Duration } from '../../../../client/index.ts';
+import { textOf } from '../../../../src/common/transfer/entry.ts';
+import { plainName } from '../../../core/names.ts';
 import { route } from '../../../core/route.ts';
 import type { Store } from '../state/store.ts';
-import { revisionRange } from '../state/view.ts';
+import { revisionRange, task } from '../state/view.ts';
 import type { Item } from '../state/wire.ts';
 import { compact, isJson, pretty } from '../text/json.ts';
 import { withLineEndsOf } from '../text/layout.ts';
 import { editableText } from '../value/decode.ts';
+import { stagedChangeOf } from './staged.ts';
 
 export interface Draft {
   /** The key as it was when the edit began. */
@@ -33,13 +38,15 @@ export function setDraft(store: Store, name: string, draft: Draft | null): void 
   drafts.value = next;
 }
 
-/** Begins an edit of the selected key. */
+/** Begins an edit of the selected key, which continues from the key's staged edit if it has one. */
 export function edit(store: Store): void {
   const { path } = route.peek();
-  const seen = store.current(path);
-  const text = seen ? editableText(seen) : null;
-  if (revisionRange().at !== null || !seen || text === null || !store.mayWrite(path)) return;
+  const staged = stagedChangeOf(store, path);
+  const seen = (staged?.after && staged.before) ?? store.current(path);
+  const saved = seen ? editableText(seen) : null;
+  if (revisionRange().at !== null || !seen || saved === null || !store.mayWrite(path)) return;
   if (draftOf(store, path)) return;
+  const text = (staged?.after && textOf(staged.after)) ?? saved;
   const isCompact = isJson(text) && compact(text) === text;
   const at = Math.max(store.head, seen.revision);
   setDraft(store, path, { seen, at, text: isCompact ? pretty(text) : text, isCompact });
@@ -49,7 +56,45 @@ export function edit(store: Store): void {
 export const storedText = ({ text, isCompact, seen }: Draft): string =>
   isCompact ? compact(text) : withLineEndsOf(seen.text ?? '', text);
 
+/** What the form for a new key starts with. */
+export interface Template {
+  readonly name: string;
+  readonly text: string;
+  readonly metadata?: unknown;
+}
+
+export interface NewKeyDraft {
+  readonly template: Template;
+  readonly name: string;
+  readonly text: string;
+  readonly ttl: Duration | '';
+}
+
+const newKeys = signal<ReadonlyMap<string, NewKeyDraft | null>>(new Map());
+
+export const newKeyOf = ({ tenant }: Store): NewKeyDraft | null =>
+  newKeys.value.get(tenant) ?? null;
+
+export function setNewKey({ tenant }: Store, draft: NewKeyDraft | null): void {
+  newKeys.value = new Map(newKeys.peek()).set(tenant, draft);
+}
+
+const isTyped = (draft: NewKeyDraft | null): boolean =>
+  draft !== null &&
+  (draft.name !== plainName(draft.template.name) || draft.text !== draft.template.text);
+
+export const hasUnsavedNewKey = (store: Store): boolean => isTyped(newKeyOf(store));
+
+/** Opens the form for a new key. Text that was typed there earlier takes precedence over the template. */
+export function openNewKey(store: Store, template: Template): void {
+  const { name, text } = template;
+  if (!hasUnsavedNewKey(store))
+    setNewKey(store, { template, name: plainName(name), text, ttl: '' });
+  task.value = { kind: 'new' };
+}
+
 addEventListener('beforeunload', (event) => {
   const isUnsaved = (draft: Draft) => storedText(draft) !== draft.seen.text;
-  if ([...drafts.peek().values()].some(isUnsaved)) event.preventDefault();
+  if ([...drafts.peek().values()].some(isUnsaved) || [...newKeys.peek().values()].some(isTyped))
+    event.preventDefault();
 });

@@ -3,13 +3,14 @@
  */
 
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect } from 'preact/hooks';
 import { jsonErrorIn } from '../../../../src/common/transfer/json-error.ts';
 import { modifierName } from '../../../core/keyboard.ts';
+import { useBusy } from '../../../shared/busy.ts';
 import { focusOnMount } from '../../../shared/focus.ts';
 import { count } from '../../../shared/text.ts';
 import type { Store } from '../state/store.ts';
-import type { Item } from '../state/wire.ts';
+import { type Item, isSameValue } from '../state/wire.ts';
 import { isJson, merge, pretty } from '../text/json.ts';
 import { withSpacingOf } from '../text/layout.ts';
 import { DifferenceText } from '../value/difference.tsx';
@@ -18,8 +19,8 @@ import { recreation } from '../write/metadata.ts';
 import { executePlan } from '../write/plan.ts';
 import type { Mutation } from '../write/steps.ts';
 import { counterWarning } from './counter-warning.ts';
-import { type Draft, edit, setDraft, storedText } from './drafts.ts';
-import { stage } from './staged.tsx';
+import { type Draft, draftOf, edit, setDraft, storedText } from './drafts.ts';
+import { stage, stagedChangeOf, unstage } from './staged.ts';
 
 interface EditorProps {
   readonly store: Store;
@@ -34,10 +35,14 @@ const rowsMax = 28;
 
 export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
   const { seen, text, isCompact } = draft;
-  const [isSaving, setSaving] = useState(false);
+  const [isSaving, run] = useBusy();
   const stored = storedText(draft);
   const before = seen.text ?? '';
-  const hasConflict = now !== undefined && now?.revision !== seen.revision;
+  // A restored tenant can have another value at the same revision.
+  const isOutdated =
+    now === null || (now && (now.revision !== seen.revision || !isSameValue(now, seen)));
+  // The watch can report the user's own save before the response does.
+  const hasConflict = now !== undefined && isOutdated === true && !isSaving;
   const isUnchanged = stored === before;
   const format = isCompact ? pretty : (text: string) => text;
   const closeEditor = () => setDraft(store, name, null);
@@ -52,12 +57,14 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
     const after = new TextEncoder().encode(value);
     return base ? { name, before: base, after } : recreation(seen, after, metadata);
   };
-  const save = async (base: Item | null, value = stored) => {
-    setSaving(true);
-    const plan = { title: 'Save', done: 'Saved', mutations: [mutation(base, value)] };
-    if (await executePlan(store.tenant, plan)) closeEditor();
-    setSaving(false);
-  };
+  const save = (base: Item | null, value = stored) =>
+    run(async () => {
+      const staged = stagedChangeOf(store, name);
+      const plan = { title: 'Save', done: 'Saved', mutations: [mutation(base, value)] };
+      if (!(await executePlan(store.tenant, plan))) return;
+      if (staged) unstage(store, [staged]);
+      if (draftOf(store, name) === draft) closeEditor();
+    });
   const addToTransaction = () => {
     stage(store, mutation(seen, stored));
     closeEditor();
@@ -69,11 +76,11 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
       class={hasConflict && now ? 'editor is-overtaken' : 'editor'}
       onSubmit={(event) => {
         event.preventDefault();
-        void save(seen);
+        save(seen);
       }}
       onKeyDown={(event) => {
         const isSave = (event.metaKey || event.ctrlKey) && /^(Enter|s)$/.test(event.key);
-        if (isSave && !hasConflict && !isUnchanged) void save(seen);
+        if (isSave && !hasConflict && !isUnchanged) save(seen);
         else if (event.key === 'Escape' && isUnchanged) closeEditor();
         else if (!isSave) return;
         event.preventDefault();
@@ -83,8 +90,7 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
         <EditConflict
           draft={draft}
           now={now}
-          isSaving={isSaving}
-          onSave={(value) => void save(now, value)}
+          onSave={(value) => save(now, value)}
           onLeave={closeEditor}
         />
       )}
@@ -99,6 +105,7 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
         aria-label="Value"
         spellcheck={false}
         value={text}
+        readOnly={isSaving}
         rows={Math.min(rowsMax, Math.max(rowsMin, text.split('\n').length + 1))}
         onInput={(event) => setDraft(store, name, { ...draft, text: event.currentTarget.value })}
         ref={focusOnMount}
@@ -127,13 +134,12 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
 interface EditConflictProps {
   readonly draft: Draft;
   readonly now: Item | null;
-  readonly isSaving: boolean;
   /** Saves `value`, or the draft's text if `value` is omitted. */
   readonly onSave: (value?: string) => void;
   readonly onLeave: () => void;
 }
 
-function EditConflict({ draft, now, isSaving, onSave, onLeave }: EditConflictProps): JSX.Element {
+function EditConflict({ draft, now, onSave, onLeave }: EditConflictProps): JSX.Element {
   const before = draft.seen.text ?? '';
   const mine = storedText(draft);
   const merged = now?.text ? merge(before, mine, now.text) : null;
@@ -160,18 +166,12 @@ function EditConflict({ draft, now, isSaving, onSave, onLeave }: EditConflictPro
           <button
             type="button"
             class="is-main"
-            disabled={isSaving}
             onClick={() => onSave(withSpacingOf(now?.text ?? '', mine, merged))}
           >
             Save both changes
           </button>
         )}
-        <button
-          type="button"
-          class={merged === null ? 'is-main' : ''}
-          disabled={isSaving}
-          onClick={() => onSave()}
-        >
+        <button type="button" class={merged === null ? 'is-main' : ''} onClick={() => onSave()}>
           {now ? 'Overwrite with mine' : 'Recreate the key'}
         </button>
         <button type="button" onClick={onLeave}>

@@ -1,19 +1,19 @@
 /** The form that creates a key, either from scratch or as a copy of another key. */
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
 import type { Duration } from '../../../../client/index.ts';
 import { msOf } from '../../../../client/time.ts';
 import { modifierName } from '../../../core/keyboard.ts';
-import { keyName, plainName } from '../../../core/names.ts';
-import { isCurrentPage } from '../../../core/route.ts';
+import { keyName } from '../../../core/names.ts';
+import { useBusy } from '../../../shared/busy.ts';
 import { focusOnMount } from '../../../shared/focus.ts';
 import type { Store } from '../state/store.ts';
-import { select, task } from '../state/view.ts';
+import { closeTask, select, task } from '../state/view.ts';
 import { withLineEndsOf } from '../text/layout.ts';
 import { creation } from '../write/metadata.ts';
 import { executePlan } from '../write/plan.ts';
 import { counterWarning } from './counter-warning.ts';
-import { stage } from './staged.tsx';
+import { hasUnsavedNewKey, type NewKeyDraft, newKeyOf, setNewKey } from './drafts.ts';
+import { stage, stagedChangeOf } from './staged.ts';
 
 const ttlOptions: readonly (readonly [Duration | '', string])[] = [
   ['', 'Never'],
@@ -22,39 +22,47 @@ const ttlOptions: readonly (readonly [Duration | '', string])[] = [
   ['24h', 'After 1 day'],
 ];
 
-interface NewKeyProps {
-  readonly store: Store;
-  readonly first: { readonly name: string; readonly text: string; readonly metadata?: unknown };
-}
-
-export function NewKey({ store, first }: NewKeyProps): JSX.Element {
-  const [nameInput, setNameInput] = useState(plainName(first.name));
-  const [text, setText] = useState(first.text);
-  const name = keyName(nameInput);
-  const [ttl, setTtl] = useState<Duration | ''>('');
-  const { metadata = null } = first;
-  const isTaken = store.now.item(name) !== null;
-  const encoded = () => new TextEncoder().encode(withLineEndsOf(first.text, text));
+export function NewKey({ store }: { readonly store: Store }): JSX.Element | null {
+  const [isBusy, run] = useBusy();
+  const draft = newKeyOf(store);
+  if (!draft) return null;
+  const { template, text, ttl } = draft;
+  const { metadata = null } = template;
+  const name = keyName(draft.name);
+  const change = (fields: Partial<NewKeyDraft>) =>
+    setNewKey(store, { ...(newKeyOf(store) ?? draft), ...fields });
+  const isTyped = hasUnsavedNewKey(store);
+  // The watch can report the user's own key before the response does.
+  const obstacle = isBusy ? null : obstacleTo(store, name);
+  const isReady = name !== '' && !obstacle && !isBusy;
+  const encoded = () => new TextEncoder().encode(withLineEndsOf(template.text, text));
+  const discard = () => {
+    closeTask();
+    setNewKey(store, null);
+  };
   const create = async () => {
-    const after = encoded();
+    const started = task.peek();
     const expiresAtMs = ttl ? Date.now() + msOf(ttl) : undefined;
-    const mutations = [creation(name, after, metadata, expiresAtMs)];
-    const isDone = await executePlan(store.tenant, { title: 'Create', done: 'Created', mutations });
-    if (isDone && isCurrentPage(store.tenant, 'keys')) select(name);
+    const mutations = [creation(name, encoded(), metadata, expiresAtMs)];
+    if (!(await executePlan(store.tenant, { title: 'Create', done: 'Created', mutations }))) return;
+    if (task.peek() === started) select(name);
+    if (newKeyOf(store) === draft) setNewKey(store, null);
   };
   const addToTransaction = () => {
     stage(store, { name, before: null, after: encoded(), metadata });
-    task.value = null;
+    discard();
   };
   return (
     <form
       class="editor new-key"
       onSubmit={(event) => {
         event.preventDefault();
-        void create();
+        run(create);
       }}
       onKeyDown={(event) => {
-        if (event.key === 'Escape') task.value = null;
+        if (event.key !== 'Escape') return;
+        event.preventDefault();
+        if (!isTyped) discard();
       }}
     >
       <header class="title">
@@ -64,21 +72,23 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
         Name
         <input
           class="mono"
-          value={nameInput}
+          value={draft.name}
+          readOnly={isBusy}
           spellcheck={false}
           autocomplete="off"
           ref={focusOnMount}
-          onInput={(event) => setNameInput(event.currentTarget.value)}
+          onInput={(event) => change({ name: event.currentTarget.value })}
         />
       </label>
-      {isTaken && <p class="fault">This key already exists.</p>}
+      {obstacle && <p class="fault">{obstacle}</p>}
       <label>
         Value
         <textarea
           rows={8}
           spellcheck={false}
           value={text}
-          onInput={(event) => setText(event.currentTarget.value)}
+          readOnly={isBusy}
+          onInput={(event) => change({ text: event.currentTarget.value })}
         />
       </label>
       {counterWarning(text) && <p class="fault">{counterWarning(text)}</p>}
@@ -87,7 +97,7 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
         Expires{' '}
         <select
           value={ttl}
-          onChange={(event) => setTtl(event.currentTarget.value as Duration | '')}
+          onChange={(event) => change({ ttl: event.currentTarget.value as Duration | '' })}
         >
           {ttlOptions.map(([value, label]) => (
             <option key={value} value={value}>
@@ -97,16 +107,22 @@ export function NewKey({ store, first }: NewKeyProps): JSX.Element {
         </select>
       </label>
       <div class="after">
-        <button type="submit" class="is-main" disabled={!name || isTaken}>
+        <button type="submit" class="is-main" disabled={!isReady}>
           Create <kbd>{modifierName} ↵</kbd>
         </button>
-        <button type="button" disabled={!name || isTaken || ttl !== ''} onClick={addToTransaction}>
+        <button type="button" disabled={!isReady || ttl !== ''} onClick={addToTransaction}>
           Add to transaction
         </button>
-        <button type="button" onClick={() => (task.value = null)}>
-          Cancel
+        <button type="button" onClick={discard}>
+          {isTyped ? 'Discard' : 'Cancel'}
         </button>
       </div>
     </form>
   );
+}
+
+/** A key in a folder that has not loaded is found only by the write. */
+function obstacleTo(store: Store, name: string): string | null {
+  if (store.now.item(name)) return 'This key already exists.';
+  return stagedChangeOf(store, name) ? 'This key is already in the transaction.' : null;
 }

@@ -2,10 +2,10 @@
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { displayName } from '../../../core/names.ts';
-import { isCurrentPage } from '../../../core/route.ts';
+import { useBusy } from '../../../shared/busy.ts';
 import { count, pluralize } from '../../../shared/text.ts';
 import type { Store } from '../state/store.ts';
-import { select, task } from '../state/view.ts';
+import { closeTask, select, task } from '../state/view.ts';
 import { type Item, itemOf } from '../state/wire.ts';
 import { decodeValue, Revealed } from '../value/decode.ts';
 import { ValueDifference } from '../value/difference.tsx';
@@ -14,29 +14,39 @@ import { Reveal } from '../value/value.tsx';
 import { writeLabel } from '../write/button-labels.ts';
 import { executePlan, type Plan } from '../write/plan.ts';
 import { type Mutation, stepsOf } from '../write/steps.ts';
-import { unstage } from './staged.tsx';
 
 /** The maximum number of changes that the preview lists. */
 const shownMax = 500;
 
-export function PlanView({
-  store,
-  plan,
-}: {
+interface PlanViewProps {
   readonly store: Store;
   readonly plan: Plan;
-}): JSX.Element {
-  const [excluded, setExcluded] = useState<ReadonlySet<Mutation>>(new Set());
-  const [isBusy, setBusy] = useState(false);
-  const [written, setWritten] = useState(0);
+  readonly onBack: () => void;
+  /** Called with the changes that the user has written or discarded. */
+  readonly onSettled?: (mutations: readonly Mutation[]) => void;
+}
+
+/** The changes with the same value are ticked and unticked together. */
+const choiceOf = ({ name, move }: Mutation): string => move?.chain ?? name;
+
+/** A moved key has one row, at its new name. */
+function listedOf({ mutations }: Plan): Mutation[] {
+  const sources = new Set(mutations.flatMap(({ move, after }) => (after && move?.from) ?? []));
+  return mutations.filter(({ name, after }) => after || !sources.has(name));
+}
+
+export function PlanView({ store, plan, onBack, onSettled }: PlanViewProps): JSX.Element {
+  const [excluded, setExcluded] = useState<ReadonlySet<string>>(new Set());
+  const [isBusy, run] = useBusy();
   const [isRevealed, setRevealed] = useState(false);
+  const listed = useMemo(() => listedOf(plan), [plan]);
   const rows = useMemo(
     () =>
-      plan.mutations.slice(0, shownMax).map((mutation) => ({
+      listed.slice(0, shownMax).map((mutation) => ({
         mutation,
         after: mutation.after && itemOf(mutation.name, mutation.after, 0),
       })),
-    [plan],
+    [listed],
   );
   const hasSecrets = rows.some(
     ({ mutation, after }) =>
@@ -44,29 +54,25 @@ export function PlanView({
       [mutation.before, after].some((item) => item && decodeValue(item).secret !== 'nothing'),
   );
   const mutations = useMemo(
-    () => plan.mutations.filter((mutation) => !excluded.has(mutation)),
+    () => plan.mutations.filter((mutation) => !excluded.has(choiceOf(mutation))),
     [plan, excluded],
   );
   const steps = useMemo(() => stepsOf({ ...plan, mutations }).length, [plan, mutations]);
-  const progress = steps > 1 ? ` ${count(written)} of ${count(mutations.length)}` : '';
-  const run = async () => {
-    setBusy(true);
-    const isDone = await executePlan(store.tenant, { ...plan, mutations }, setWritten);
-    setWritten(0);
-    setBusy(false);
-    if (!isDone) return;
-    unstage(store, plan.mutations);
-    if (!isCurrentPage(store.tenant, 'keys')) return;
-    task.value = null;
+  const write = async () => {
+    const started = task.peek();
+    if (!(await executePlan(store.tenant, { ...plan, mutations }))) return;
+    onSettled?.(mutations);
+    if (task.peek() !== started) return;
     if (plan.target) select(plan.target);
+    else closeTask();
   };
   const discard = () => {
-    unstage(store, plan.mutations);
-    task.value = null;
+    onSettled?.(plan.mutations);
+    closeTask();
   };
   const toggle = (mutation: Mutation) => {
     const next = new Set(excluded);
-    if (!next.delete(mutation)) next.add(mutation);
+    if (!next.delete(choiceOf(mutation))) next.add(choiceOf(mutation));
     setExcluded(next);
   };
   return (
@@ -93,11 +99,11 @@ export function PlanView({
           type="button"
           class="is-main"
           disabled={isBusy || mutations.length === 0}
-          onClick={() => void run()}
+          onClick={() => run(write)}
         >
-          {isBusy ? `Writing…${progress}` : writeLabel(mutations)}
+          {isBusy ? 'Writing…' : writeLabel(mutations)}
         </button>
-        <button type="button" disabled={isBusy} onClick={() => (task.value = null)}>
+        <button type="button" disabled={isBusy} onClick={onBack}>
           Back
         </button>
         <button type="button" disabled={isBusy} onClick={discard}>
@@ -108,10 +114,11 @@ export function PlanView({
       <ul class="feed">
         {rows.map(({ mutation, after }) => (
           <li key={mutation.name}>
-            <label class={`moment is-wish ${excluded.has(mutation) ? 'is-left' : ''}`}>
+            <label class={`moment is-wish ${excluded.has(choiceOf(mutation)) ? 'is-left' : ''}`}>
               <input
                 type="checkbox"
-                checked={!excluded.has(mutation)}
+                disabled={isBusy}
+                checked={!excluded.has(choiceOf(mutation))}
                 onInput={() => toggle(mutation)}
               />
               <span class="moment-name">
@@ -125,29 +132,40 @@ export function PlanView({
               </span>
               <span class="moment-text">
                 <Revealed.Provider value={isRevealed}>
-                  <MutationText before={mutation.before} after={after} />
+                  <MutationText mutation={mutation} after={after} />
                 </Revealed.Provider>
               </span>
             </label>
           </li>
         ))}
       </ul>
-      {plan.mutations.length > shownMax && (
-        <p class="hint">and {pluralize(plan.mutations.length - shownMax, 'more key')}</p>
+      {listed.length > shownMax && (
+        <p class="hint">and {pluralize(listed.length - shownMax, 'more key')}</p>
       )}
     </section>
   );
 }
 
-function MutationText({
-  before,
-  after,
-}: Readonly<Record<'before' | 'after', Item | null>>): JSX.Element {
+function MutationText(props: {
+  readonly mutation: Mutation;
+  readonly after: Item | null;
+}): JSX.Element {
+  const {
+    mutation: { before, move },
+    after,
+  } = props;
   if (after === null) return <span class="is-deleted">will be deleted</span>;
-  if (before) return <ValueDifference from={before} to={after} />;
+  const moved = move && `moved from ${displayName(move.from)}`;
+  if (before)
+    return (
+      <>
+        {moved && <span class="is-deleted">will be overwritten, {moved}: </span>}
+        <ValueDifference from={before} to={after} />
+      </>
+    );
   return (
     <>
-      <span class="is-created">will be created:</span> <InlineValue value={after} />
+      <span class="is-created">will be {moved ?? 'created'}:</span> <InlineValue value={after} />
     </>
   );
 }

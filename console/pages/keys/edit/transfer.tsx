@@ -1,15 +1,19 @@
 /**
  * The form that copies or moves a folder, syncs it from another tenant, or imports it from a file.
  */
+
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { type Format, formatLabels } from '../../../../src/common/transfer/formats.ts';
+import { useBusy } from '../../../shared/busy.ts';
 import { Choice } from '../../../shared/choice.tsx';
 import { Title } from '../detail/title.tsx';
 import type { Store } from '../state/store.ts';
-import { previewPlan, task } from '../state/view.ts';
+import { closeTask } from '../state/view.ts';
 import { planCopy, planSync } from '../write/folders.ts';
 import { planImport } from '../write/import.ts';
+import type { Plan } from '../write/plan.ts';
+import { PlanView } from './plan-view.tsx';
 
 type TransferMode = 'copy' | 'move' | 'bring' | 'import';
 
@@ -19,6 +23,13 @@ const modes: readonly (readonly [TransferMode, string])[] = [
   ['bring', 'Sync from a tenant'],
   ['import', 'Import a file'],
 ];
+
+const placeholders: Partial<Record<TransferMode, string>> = {
+  bring: 'all keys',
+  import: 'keep the names in the file',
+};
+
+const asFolder = (text: string): string => (text === '' || text.endsWith('/') ? text : `${text}/`);
 
 export function Transfer({
   store,
@@ -34,108 +45,120 @@ export function Transfer({
   const [file, setFile] = useState<File | null>(null);
   const [format, setFormat] = useState<Format | ''>('');
   const [overwrites, setOverwrites] = useState(false);
-  const [isBusy, setBusy] = useState(false);
-  const currentTenant = store.tenant;
-  const isOtherLocation = tenant !== currentTenant || folder !== path;
-  const isReady =
-    mode === 'import' ? file !== null : isOtherLocation && (mode === 'bring' || folder !== '');
-  const target = folder === '' || folder.endsWith('/') ? folder : `${folder}/`;
-  const plan = async () => {
+  const [isBusy, run] = useBusy();
+  const [plan, setPlan] = useState<Plan | null>(null);
+  const [fault, setFault] = useState('');
+  const here = { tenant: store.tenant, path };
+  const target = folder === path ? path : asFolder(folder.trim());
+  const isReady = {
+    copy: target !== path && target !== '',
+    move: target !== path && target !== '',
+    bring: tenant !== '' && (tenant !== here.tenant || target !== path),
+    import: file !== null,
+  }[mode];
+  const prepare = async () => {
     if (mode === 'import' && file)
-      return planImport(currentTenant, path, file, { format: format || undefined, overwrites });
-    if (mode === 'bring')
-      return planSync({ tenant: currentTenant, path }, { tenant, path: target }, deletesExtra);
-    return planCopy(currentTenant, path, target, mode === 'move');
+      return planImport(here, file, { folder: target, format: format || undefined, overwrites });
+    if (mode === 'bring') return planSync(here, { tenant, path: target }, deletesExtra);
+    return planCopy(here.tenant, path, target, mode === 'move');
   };
-  const submit = async () => {
-    setBusy(true);
-    await previewPlan(plan());
-    setBusy(false);
+  const preview = () => {
+    setFault('');
+    return prepare().then(setPlan, (error: Error) => setFault(error.message));
   };
+  // The form stays mounted behind its preview, because a file input cannot be filled in again.
   return (
-    <form
-      class="editor transfer"
-      onSubmit={(event) => {
-        event.preventDefault();
-        void submit();
-      }}
-    >
-      <Title path={path} />
-      <Choice name="Action" options={modes} value={mode} onChange={setMode} />
-      {mode === 'bring' && (
-        <label>
-          Source tenant
-          <input
-            class="mono"
-            value={tenant}
-            spellcheck={false}
-            onInput={(event) => setTenant(event.currentTarget.value.trim())}
-          />
-        </label>
-      )}
-      {mode === 'import' ? (
-        <>
+    <>
+      {plan && <PlanView store={store} plan={plan} onBack={() => setPlan(null)} />}
+      <form
+        class="editor transfer"
+        style={{ display: plan ? 'none' : undefined }}
+        onSubmit={(event) => {
+          event.preventDefault();
+          run(preview);
+        }}
+      >
+        <Title path={path} />
+        <Choice name="Action" options={modes} value={mode} onChange={setMode} />
+        {mode === 'bring' && (
           <label>
-            JSON, YAML or .env file
+            Source tenant
             <input
-              type="file"
-              onInput={(event) => setFile(event.currentTarget.files?.[0] ?? null)}
+              class="mono"
+              value={tenant}
+              spellcheck={false}
+              onInput={(event) => setTenant(event.currentTarget.value.trim())}
             />
           </label>
-          <label>
-            Format
-            <select
-              value={format}
-              onChange={(event) => setFormat(event.currentTarget.value as Format | '')}
-            >
-              <option value="">Detect automatically</option>
-              {Object.entries(formatLabels).map(([name, label]) => (
-                <option key={name} value={name}>
-                  {label}
-                </option>
-              ))}
-            </select>
-          </label>
-          <label class="check">
-            <input
-              type="checkbox"
-              checked={overwrites}
-              onInput={(event) => setOverwrites(event.currentTarget.checked)}
-            />
-            Overwrite existing keys
-          </label>
-        </>
-      ) : (
+        )}
         <label>
           {mode === 'bring' ? 'Source folder' : 'Destination folder'}
           <input
             class="mono"
             value={folder}
             spellcheck={false}
-            placeholder={mode === 'bring' ? 'all keys' : ''}
+            placeholder={placeholders[mode]}
             onInput={(event) => setFolder(event.currentTarget.value)}
           />
         </label>
-      )}
-      {mode === 'bring' && (
-        <label class="check">
-          <input
-            type="checkbox"
-            checked={deletesExtra}
-            onInput={(event) => setDeletesExtra(event.currentTarget.checked)}
-          />
-          Also delete keys that are not in the source
-        </label>
-      )}
-      <div class="after">
-        <button type="submit" class="is-main" disabled={!isReady || isBusy}>
-          {isBusy ? 'Loading…' : 'Preview changes'}
-        </button>
-        <button type="button" onClick={() => (task.value = null)}>
-          Cancel
-        </button>
-        <span>Nothing is written until you confirm.</span>
-      </div>
-    </form>
+        {mode === 'import' && (
+          <>
+            <label>
+              JSON, YAML or .env file
+              <input
+                type="file"
+                onInput={(event) => setFile(event.currentTarget.files?.[0] ?? null)}
+              />
+            </label>
+            <label>
+              Format
+              <select
+                value={format}
+                onChange={(event) => setFormat(event.currentTarget.value as Format | '')}
+              >
+                <option value="">Detect automatically</option>
+                {Object.entries(formatLabels).map(([name, label]) => (
+                  <option key={name} value={name}>
+                    {label}
+                  </option>
+                ))}
+              </select>
+            </label>
+            <label class="check">
+              <input
+                type="checkbox"
+                checked={overwrites}
+                onInput={(event) => setOverwrites(event.currentTarget.checked)}
+              />
+              Overwrite existing keys
+            </label>
+          </>
+        )}
+        {mode === 'bring' && (
+          <label class="check">
+            <input
+              type="checkbox"
+              checked={deletesExtra}
+              onInput={(event) => setDeletesExtra(event.currentTarget.checked)}
+            />
+            Also delete keys that are not in the source
+          </label>
+        )}
+        {fault && (
+          <p class="fault" role="alert">
+            Could not prepare the changes: {fault}
+          </p>
+        )}
+        <div class="after">
+          <button type="submit" class="is-main" disabled={!isReady || isBusy}>
+            {isBusy ? 'Loading…' : 'Preview changes'}
+          </button>
+          <button type="button" onClick={closeTask}>
+            Cancel
+          </button>
+          <span>Nothing is written until you confirm.</span>
+        </div>
+      </form>
+    </>
   );
 }

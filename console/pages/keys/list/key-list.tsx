@@ -96,6 +96,11 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
           )
         )}
       </div>
+      {tree.fault && (
+        <p class="hint fault" role="alert">
+          Could not load the keys, retrying: {tree.fault.message}
+        </p>
+      )}
       {rows.length === 0 && query.value && (
         <p class="hint">
           No keys or values contain “{query.value}”{at !== null && ` at revision ${count(at)}`}.

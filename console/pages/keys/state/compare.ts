@@ -20,14 +20,15 @@ export interface Comparison {
  * The maximum number of keys whose values are compared. Further keys count as changed if they were
  * written.
  */
-const comparedMax = 500;
+export const comparedMax = 500;
 
-let last: { readonly id: string; readonly found: Comparison } | null = null;
+const cache = new WeakMap<Store, { readonly id: string; readonly found: Comparison }>();
 
 /** Compares revision `at` with revision `to`, or with the current state if `to` is null. */
 export function compare(store: Store, at: number, to: number | null): Comparison {
-  const cacheKey = [store.tenant, store.version.peek(), at, to].join();
-  if (last?.id === cacheKey) return last.found;
+  const cacheKey = [store.version.peek(), at, to].join();
+  const cached = cache.get(store);
+  if (cached?.id === cacheKey) return cached.found;
   const marks = changedKeys(store.all.entries, at, to);
   const changed = [...marks].filter(([, { mark }]) => mark === 'changed').slice(0, comparedMax);
   for (const [name, { last }] of changed) {
@@ -50,7 +51,7 @@ export function compare(store: Store, at: number, to: number | null): Comparison
     folders,
     isComplete: store.all.first <= at,
   };
-  last = { id: cacheKey, found };
+  cache.set(store, { id: cacheKey, found });
   return found;
 }
 

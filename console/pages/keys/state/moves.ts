@@ -1,6 +1,8 @@
 /** Loads the warnings about moves from Workers KV that had not ended at a revision. */
+
 import type { V1 } from '../../../../src/common/responses/v1.ts';
 import { nameToBytes } from '../../../core/names.ts';
+import { currentView } from '../../../core/route.ts';
 import { baseOf, call } from '../../../core/service.ts';
 import { confirmAction } from '../../../shared/confirm.tsx';
 import { percentEncode } from './wire.ts';
@@ -13,10 +15,14 @@ export async function moveWarnings(tenant: string, path: string, at?: number): P
 
 /** Returns true if a download will have all keys, or if the user accepts that it won't. */
 export async function mayDownload(tenant: string, path = '', at?: number): Promise<boolean> {
+  const origin = currentView();
   const [move] = await moveWarnings(tenant, path, at);
   if (move === undefined) return true;
-  return confirmAction({
-    action: 'Download an incomplete file',
-    detail: `Keys will be missing: ${move}.`,
-  });
+  return confirmAction(
+    {
+      action: 'Download an incomplete file',
+      detail: `Keys will be missing: ${move}.`,
+    },
+    origin,
+  );
 }

@@ -26,7 +26,7 @@ import { covers, type KeyScope } from './key-scope.ts';
 import { companionOf, metadataIn } from './metadata.ts';
 import { type ListPage, type ListRequest, Tree, type TreeChange } from './tree.ts';
 import { Values } from './values.ts';
-import { goTo } from './view.ts';
+import { closeTask, goTo, task } from './view.ts';
 import { type Item, itemIn, pathIn, percentEncode } from './wire.ts';
 
 const pageKeys = 1_000;
@@ -113,6 +113,7 @@ export class Store {
   }
 
   close(): void {
+    this.requestedRevision = null;
     this.stop();
     this.watchController?.abort();
     clearTimeout(this.refreshTimer);
@@ -159,7 +160,7 @@ export class Store {
     const tree = known?.tree ?? this.treeAt(at);
     if (!known) this.pastTrees = [{ at, tree }, ...this.pastTrees].slice(0, pastTreesMax);
     await tree.load(tree.root).catch((fault: RequestError) => {
-      if (isRetryable(fault)) return;
+      if (isRetryable(fault) || this.requestedRevision === null) return;
       const reason = unreadable[fault.code] ?? `cannot be read: ${fault.message}`;
       notify({ text: `Revision ${count(at)} ${reason}.`, isError: true });
       this.pastTrees = this.pastTrees.filter((past) => past.at !== at);
@@ -291,6 +292,8 @@ export class Store {
   private reload(): void {
     this.head = 0;
     this.selectedItems.clear();
+    // A preview may describe the keys of the tenant that had this name before.
+    if (task.peek()?.kind !== 'new') closeTask();
     // The cached values, feeds and trees are identified by revision. The name may now belong to
     // another tenant, in which the same revisions have other contents.
     this.values = new Values(this.tenant, this.subscribe, this.scheduleRender);

@@ -66,6 +66,8 @@ export class Tree {
   pages = 0;
   /** Increases whenever the result of `rowsOf` may have changed. */
   shapeVersion = 0;
+  /** Why the last request failed, or null if it succeeded. */
+  fault: Error | null = null;
   /** Recent changes, which a page that is still loading may not include. */
   private recent: TreeChange[] = [];
   private readonly backoff = new Backoff();
@@ -97,6 +99,8 @@ export class Tree {
       this.changed();
     };
     folder.loading = this.read(folder).then(done, (fault) => {
+      this.fault = fault;
+      this.changed();
       // A visible folder is requested on every frame, so the failure is cached for a while.
       setTimeout(done, this.backoff.nextMs());
       throw fault;
@@ -138,6 +142,7 @@ export class Tree {
     folder.cursor = page.cursor;
     folder.loaded = page.cursor === null ? 'all' : 'some';
     for (const change of this.recent) this.apply(change, folder);
+    this.fault = null;
     this.pages++;
     this.shapeVersion++;
   }

@@ -1,8 +1,6 @@
 /** The UI state of the Keys page that is not part of its URL. */
 import { signal } from '@preact/signals';
-import { navigate, route } from '../../../core/route.ts';
-import { notifyError } from '../../../shared/toasts.tsx';
-import type { Plan } from '../write/plan.ts';
+import { navigate, route, view } from '../../../core/route.ts';
 
 export type Order = 'tree' | 'names' | 'latest';
 
@@ -13,27 +11,21 @@ export const onlyChanged = signal(false);
 /** The folders that the user has expanded or collapsed. */
 export const toggled = signal<ReadonlyMap<string, boolean>>(new Map());
 
-/** A task that temporarily replaces the selected key in the detail pane. */
+/**
+ * A task that temporarily replaces the selected key in the detail pane. Its component holds its plan,
+ * so a plan and any late response end with the task.
+ */
 export type Task =
-  | {
-      readonly kind: 'new';
-      readonly name: string;
-      readonly text: string;
-      readonly metadata?: unknown;
-    }
-  | { readonly kind: 'plan'; readonly plan: Plan }
-  | { readonly kind: 'transfer'; readonly path: string };
+  | { readonly kind: 'new' | 'staged' }
+  | { readonly kind: 'transfer' | 'delete'; readonly path: string };
 
 export const task = signal<Task | null>(null);
 
-/** Opens the preview of a plan once it has been prepared. */
-export async function previewPlan(pendingPlan: Promise<Plan>): Promise<void> {
-  try {
-    task.value = { kind: 'plan', plan: await pendingPlan };
-  } catch (error) {
-    notifyError(error, 'Could not prepare the changes');
-  }
+export function closeTask(): void {
+  task.value = null;
 }
+
+view.subscribe(closeTask);
 
 export interface RevisionRange {
   /** The displayed revision, or null for the current state. */
@@ -57,7 +49,7 @@ export function goTo({ at, to }: RevisionRange, path = route.peek().path): void 
 }
 
 export function select(path: string, how: 'push' | 'replace' = 'push'): void {
-  task.value = null;
+  closeTask();
   navigate({ path }, how);
 }
 

@@ -24,5 +24,5 @@ export async function download(tenant: string, path: string, at: number | null):
     .replace(/[^\w.-]/g, '_')}.json`;
   link.click();
   URL.revokeObjectURL(url);
-  for (const warning of job.warnings) notify({ text: `Warning: ${warning}.` });
+  for (const warning of job.warnings) notify({ text: `Warning: ${warning}.`, tenant });
 }

@@ -23,7 +23,7 @@ async function readFolder(tenant: string, path: string): Promise<FolderContent> 
 }
 
 type Items = FolderContent['items'];
-type Wanted = [name: string, state: Pick<Mutation, 'after' | 'metadata' | 'lease'>];
+type Wanted = [name: string, state: Pick<Mutation, 'after' | 'metadata' | 'lease' | 'move'>];
 
 /** Returns the mutations that give keys their `wanted` states. A key's last entry counts. */
 function mutationsFor(wanted: readonly Wanted[], now: Items): Mutation[] {
@@ -49,15 +49,23 @@ const deletionsOf = (items: Items): Wanted[] =>
     )
     .map(([name]) => [name, { after: null }]);
 
-/** A moved key keeps its lease, but a copy does not get it. */
-const copiesOf = (items: Items, from: string, to: string, isMove = false): Wanted[] =>
-  [...items]
+function copiesOf(items: Items, from: string, to: string, isMove = false): Wanted[] {
+  // If the folders overlap, a key can take the place of another key that moves too.
+  const lastTargetOf = (name: string): string =>
+    items.has(name) ? lastTargetOf(movedName(name, from, to)) : name;
+  return [...items]
     .filter(([name]) => !isMetadataKey(name))
     .map(([name, item]) => {
       const metadata = metadataIn(item, items.get(companionOf(name)));
       const after = item.bytes ?? new Uint8Array();
-      return [movedName(name, from, to), { after, metadata, ...(isMove && { lease: item.lease }) }];
+      // A moved key keeps its lease, but a copy does not get it.
+      const moved = isMove && {
+        lease: item.lease,
+        move: { from: name, chain: lastTargetOf(name) },
+      };
+      return [movedName(name, from, to), { after, metadata, ...moved }];
     });
+}
 
 export async function planCopy(
   tenant: string,
@@ -67,8 +75,13 @@ export async function planCopy(
 ): Promise<Plan> {
   const [source, target] = await Promise.all([readFolder(tenant, from), readFolder(tenant, to)]);
   const copies = copiesOf(source.items, from, to, isMove);
+  const moves = new Map(copies.map(([, { move }]) => [move?.from, move]));
+  const deletions = deletionsOf(source.items).map(([name, state]): Wanted => {
+    const move = moves.get(name);
+    return [name, { ...state, ...(move && { move }) }];
+  });
   // The copies come first in the preview, and also win if the folders overlap.
-  const wanted = isMove ? [...copies, ...deletionsOf(source.items), ...copies] : copies;
+  const wanted = isMove ? [...copies, ...deletions, ...copies] : copies;
   return {
     title: `${isMove ? 'Move' : 'Copy'} ${displayName(from)} to ${displayName(to)}`,
     done: isMove ? 'Moved' : 'Copied',
@@ -96,6 +109,13 @@ export async function planSync(
     readFolder(destination.tenant, destination.path),
     readFolder(source.tenant, source.path),
   ]);
+  // In an open deployment, a tenant that does not exist reads as an empty one, at revision 1.
+  if (sourceContent.revision <= 1)
+    throw new Error(`the tenant ${source.tenant} does not exist, or has never had any keys`);
+  if (sourceContent.items.size === 0)
+    throw new Error(
+      `${source.tenant} has no keys${source.path && ` in ${displayName(source.path)}`}`,
+    );
   const wanted = [
     ...(deletesExtra ? deletionsOf(destinationContent.items) : []),
     ...copiesOf(sourceContent.items, source.path, destination.path),

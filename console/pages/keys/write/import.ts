@@ -9,18 +9,27 @@ import { displayName, nameOf, nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
 import { pluralize } from '../../../shared/text.ts';
 import { itemIn } from '../state/wire.ts';
+import type { FolderLocation } from './folders.ts';
 import type { Plan } from './plan.ts';
 import { type Mutation, sortByKey } from './steps.ts';
 
+interface ImportOptions {
+  /** Like `quorate import --prefix`. If it is empty, the keys keep the names that the file has. */
+  readonly folder: string;
+  readonly format: Format | undefined;
+  readonly overwrites: boolean;
+}
+
+/** `path` is any folder that the user may read. */
 export async function planImport(
-  tenant: string,
-  path: string,
+  { tenant, path }: FolderLocation,
   file: File,
-  { format, overwrites }: { readonly format: Format | undefined; readonly overwrites: boolean },
+  { folder, format, overwrites }: ImportOptions,
 ): Promise<Plan> {
-  const [db, prefix] = [clientOf(tenant), nameToBytes(path)];
+  const db = clientOf(tenant);
+  const prefix = folder === '' ? undefined : nameToBytes(folder);
   const keys = readKeyFile(new Uint8Array(await file.arrayBuffer()), file.name, { format, prefix });
-  const { revision } = await db.list({ prefix }, { limit: 1, keysOnly: true });
+  const { revision } = await db.list({ prefix: nameToBytes(path) }, { limit: 1, keysOnly: true });
   const mutations: Mutation[] = [];
   const counts = { skip: 0, expired: 0, unchanged: 0, conflict: 0 };
   await new Import(db, keys, overwrites ? 'overwrite' : 'skip').check((entry, action, stored) => {
@@ -37,7 +46,7 @@ export async function planImport(
       `${pluralize(counts.expired, 'key has', 'keys have')} already expired and will be skipped.`,
     );
   return {
-    title: `Import ${file.name} into ${displayName(path) || tenant}`,
+    title: `Import ${file.name} into ${displayName(folder) || tenant}`,
     done: 'Imported',
     mutations: sortByKey(mutations),
     seenAt: revision,

@@ -2,11 +2,13 @@
  * A set of changes that the user reviews before they are written. A change applies only if its key
  * is unchanged since it was read, and each transaction is atomic.
  */
+
 import type { Operation } from '../../../../client/index.ts';
 import { displayName, nameToBytes } from '../../../core/names.ts';
+import { currentView } from '../../../core/route.ts';
 import { clientOf, type RequestError } from '../../../core/service.ts';
-import { confirmAction, productionName } from '../../../shared/confirm.tsx';
-import { pluralize } from '../../../shared/text.ts';
+import { confirmAction, mayBeProduction } from '../../../shared/confirm.tsx';
+import { count, pluralize } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
 import { itemOf } from '../state/wire.ts';
 import { largeChangeKeys, writeLabel } from './button-labels.ts';
@@ -17,8 +19,8 @@ import { type Changes, leaseAfter, type Mutation, partsOf, smallMax, stepsOf } f
 export interface Plan extends Changes {
   /** The heading, such as "Copy flags/ to tests/". */
   readonly title: string;
-  /** The success message, such as "Copied". */
-  readonly done: string;
+  /** The success message, such as "Copied", or a function of the number of written changes. */
+  readonly done: string | ((changes: number) => string);
   /** Whether the plan reverses the last one. */
   readonly isUndo?: boolean;
   /** The folder to select afterwards. */
@@ -32,40 +34,38 @@ const namesShownMax = 5;
 /**
  * Returns whether the whole plan was written. The notification offers to undo whatever was written.
  */
-export async function executePlan(
-  tenant: string,
-  plan: Plan,
-  onProgress?: (written: number) => void,
-): Promise<boolean> {
+export async function executePlan(tenant: string, plan: Plan): Promise<boolean> {
   const { isUndo = false } = plan;
   if (!(await confirmWrite(tenant, plan.mutations, isUndo))) return false;
   const inverses: Mutation[] = [];
   let steps: Mutation[][] = [];
   let last = 0;
-  const run = () => {
+  const undo = () => {
     const mutations = inverses.toReversed();
     const seenAt = steps.length === 1 ? { seenAt: last } : {};
     void executePlan(tenant, { title: 'Undo', done: 'Undone', isUndo: true, mutations, ...seenAt });
   };
-  const undo = { tenant, page: 'keys', run };
+  const fail = (text: string) => {
+    notify({ text, tenant, isError: true, undo: inverses.length > 0 ? undo : undefined });
+    return false;
+  };
   try {
     // A plan with `seenAt` was made from a list, which includes the companions.
     const mutations = plan.seenAt ? plan.mutations : await withCompanions(tenant, plan.mutations);
     steps = stepsOf({ ...plan, mutations });
     for (const step of steps) {
-      const revision = await write(tenant, step, plan.seenAt);
-      if (revision === null) {
-        const progress =
-          inverses.length === 0
-            ? 'Nothing was written.'
-            : `${pluralize(inverses.length, 'change was', 'changes were')} already written.`;
-        const text = `One of these keys changed in the meantime. ${progress}`;
-        notify({ text, isError: true, undo: inverses.length > 0 ? undo : undefined });
-        return false;
+      if (isUndo || steps.length > 1) {
+        const progress = `${count(inverses.length)} of ${pluralize(mutations.length, 'change')}`;
+        notify({
+          text: `${isUndo ? 'Undoing' : 'Writing'}… ${progress}`,
+          tenant,
+          isProgress: true,
+        });
       }
+      const revision = await write(tenant, step, plan.seenAt);
+      if (revision === null) return fail(conflictText(step, inverses.length));
       last = revision;
       inverses.push(...step.map((mutation) => inverseOf(mutation, revision)));
-      onProgress?.(inverses.length);
     }
   } catch (error) {
     const { outcome, message } = error as RequestError & { outcome?: string };
@@ -73,11 +73,20 @@ export async function executePlan(
       outcome === 'unknown'
         ? `The write may or may not have succeeded: ${message}`
         : `${inverses.length > 0 ? `The write failed after ${pluralize(inverses.length, 'change')}` : 'The write failed'}: ${message}`;
-    notify({ text, isError: true, undo: inverses.length > 0 ? undo : undefined });
-    return false;
+    return fail(text);
   }
-  notify({ text: `${plan.done}.`, undo: isUndo ? undefined : undo });
+  const done = typeof plan.done === 'string' ? plan.done : plan.done(inverses.length);
+  notify({ text: `${done}.`, tenant, undo: isUndo ? undefined : undo });
   return true;
+}
+
+function conflictText([first, ...others]: readonly Mutation[], written: number): string {
+  const cause =
+    first && !first.before && others.length === 0
+      ? `${displayName(first.name)} already exists.`
+      : 'One of these keys changed in the meantime.';
+  if (written === 0) return `${cause} Nothing was written.`;
+  return `${cause} ${pluralize(written, 'change was', 'changes were')} already written.`;
 }
 
 /** Deletions need a confirmation, and so do large changes in a production tenant. */
@@ -87,16 +96,17 @@ async function confirmWrite(
   isUndo: boolean,
 ): Promise<boolean> {
   const deleted = mutations.filter(({ after }) => after === null);
-  const nameToType =
-    mutations.length >= largeChangeKeys && !isUndo ? await productionName(tenant) : undefined;
-  if (deleted.length === 0 && !nameToType) return true;
+  const isLarge = mutations.length >= largeChangeKeys && !isUndo;
+  const origin = currentView();
+  if (deleted.length === 0 && !(isLarge && (await mayBeProduction(tenant)))) return true;
   const names = deleted.slice(0, namesShownMax).map(({ name }) => displayName(name));
   const more = deleted.length - names.length;
   const detail =
     deleted.length === 0
       ? `This changes ${pluralize(mutations.length, 'key')} in ${tenant}.`
       : `This deletes ${names.join(', ')}${more > 0 ? ` and ${pluralize(more, 'more key')}` : ''}.`;
-  return confirmAction({ action: writeLabel(mutations), detail, nameToType });
+  const requiresName = isLarge ? 'in-production' : 'never';
+  return confirmAction({ action: writeLabel(mutations), detail, tenant, requiresName }, origin);
 }
 
 /** Returns the new revision, or null if one of the keys has changed. */

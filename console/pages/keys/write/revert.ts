@@ -1,9 +1,11 @@
 /** Reverts a folder to a revision. The service writes all changes in one revision, or none. */
+
 import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
 import type { QuorateError, Reverted } from '../../../../client/index.ts';
 import { displayName, keyName, nameToBytes } from '../../../core/names.ts';
+import { currentView } from '../../../core/route.ts';
 import { clientOf } from '../../../core/service.ts';
-import { confirmAction, productionName } from '../../../shared/confirm.tsx';
+import { type Confirmation, confirmAction } from '../../../shared/confirm.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notify, notifyError } from '../../../shared/toasts.tsx';
 import { ownerOf } from '../state/metadata.ts';
@@ -25,7 +27,9 @@ const timeout = '60s';
  * `undoneRevision` is the revision of an earlier revert that this call undoes.
  */
 export async function revert(target: Target, undoneRevision?: number): Promise<boolean> {
-  const client = clientOf(target.tenant);
+  const { tenant } = target;
+  const origin = currentView();
+  const client = clientOf(tenant);
   const range = target.path === '' ? { start: '\0' } : { prefix: nameToBytes(target.path) };
   const request = { ...range, at: target.at, timeout } as const;
   const preview = await client
@@ -33,19 +37,23 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
     .catch((error) => notifyError(error, 'Could not preview the revert'));
   if (!preview) return false;
   if (preview.deleted + preview.restored === 0) {
-    notify({ text: `Nothing to revert.${leaseNote(preview)}${moveNote(preview)}` });
+    notify({ text: `Nothing to revert.${leaseNote(preview)}${moveNote(preview)}`, tenant });
     return false;
   }
-  if (!(await confirmRevert(target, preview))) return false;
+  if (!(await confirmAction(confirmationOf(target, preview), origin))) return false;
+  notify({ text: undoneRevision ? 'Undoing…' : 'Reverting…', tenant, isProgress: true });
   try {
     const unchangedSince = undoneRevision ?? preview.revision;
     const result = await client.revert({ ...request, unchangedSince });
     const { last, problem } = await repairMetadata(target, result.revision);
-    const run = () => void revert({ ...target, at: result.revision - 1 }, last);
-    const undo = { tenant: target.tenant, page: 'keys', run };
+    const undo = () => void revert({ ...target, at: result.revision - 1 }, last);
     const text = `Reverted to revision ${count(target.at)}.${leaseNote(result)}${problem}`;
     const isError = problem !== '';
-    notify(undoneRevision ? { text: `Undone.${problem}`, isError } : { text, isError, undo });
+    notify(
+      undoneRevision
+        ? { text: `Undone.${problem}`, tenant, isError }
+        : { text, tenant, isError, undo },
+    );
     return true;
   } catch (error) {
     const { code, outcome, message } = error as QuorateError;
@@ -53,7 +61,7 @@ export async function revert(target: Target, undoneRevision?: number): Promise<b
       code === 'precondition-failed'
         ? 'One of these keys changed in the meantime. Nothing was written.'
         : `${outcome === 'unknown' ? 'The revert may or may not have succeeded' : 'The revert failed'}: ${message}`;
-    notify({ text, isError: true });
+    notify({ text, tenant, isError: true });
     return false;
   }
 }
@@ -85,15 +93,16 @@ function countsOf({ deleted, restored, keys = [] }: Reverted) {
   return { deleted: counts.delete, restored: counts.put };
 }
 
-async function confirmRevert({ tenant, path, at }: Target, preview: Reverted): Promise<boolean> {
+function confirmationOf({ tenant, path, at }: Target, preview: Reverted): Confirmation {
   const { deleted, restored } = countsOf(preview);
   const keys = path ? `The keys under ${displayName(path)}` : 'All keys';
   const deletions = deleted > 0 ? ' Keys that did not exist then will be deleted.' : '';
-  return confirmAction({
+  return {
     action: revertLabel(deleted, restored),
     detail: `${keys} will be reverted to revision ${count(at)}.${deletions}${leaseNote(preview)}${moveNote(preview)}`,
-    nameToType: deleted + restored >= largeChangeKeys ? await productionName(tenant) : undefined,
-  });
+    tenant,
+    requiresName: deleted + restored >= largeChangeKeys ? 'in-production' : 'never',
+  };
 }
 
 const moveNote = ({ warning }: Reverted): string => (warning ? ` Warning: ${warning}.` : '');

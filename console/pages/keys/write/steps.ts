@@ -17,6 +17,13 @@ export interface Mutation {
   readonly metadata?: unknown;
   /** The change of the key that holds the metadata, which is written in the same transaction. */
   readonly companion?: Mutation;
+  /** Present on both halves of a key's move: the put at its new name, and the deletion. */
+  readonly move?: {
+    /** The key's old name. */
+    readonly from: string;
+    /** Identifies the changes that lose a value unless all or none of them are written. */
+    readonly chain: string;
+  };
   /** The revision of an outdated companion key, which is overwritten as if it did not exist. */
   readonly replaces?: number;
   /** Present if the change also sets or removes the key's expiry or metadata. */

@@ -61,6 +61,7 @@ const registry = {
 export const adminOperations: Operations = {
   'PUT /admin/tenants/{name}': {
     text: 'Create a tenant. 202 means that it serves requests, but does not have its `replicas` or `local_reads` yet.',
+    isHarmless: true,
     problems: ['space-quota', 'tenant-exists'],
     path: '/admin/tenants/acme',
     body: { size: 3, labels: { plan: 'gold' } },
@@ -85,6 +86,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/tenants/{name}/clone': {
     text: 'Clone a tenant. Creates a tenant with a copy of the keys, either current or from an earlier time.',
+    isHarmless: true,
     problems: ['tenant-exists', 'future-revision', 'compacted', 'time-unknown', 'space-quota'],
     path: '/admin/tenants/acme/clone',
     body: { as: 'acme-yesterday', at: '2h' },
@@ -139,6 +141,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/plan': {
     text: 'Check changes to tenants. Returns the reasons why creating or updating them would fail, and changes nothing.',
+    isHarmless: true,
     path: '/admin/plan',
     body: { items: [{ name: 'globex', create: { size: 1, regions: ['weur', 'eeur'] } }] },
     response: {
@@ -198,6 +201,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/backups': {
     text: 'Back up now. Starts the next round of scheduled backups, which saves the tenants that have changed, and returns without waiting for it.',
+    isHarmless: true,
     problems: ['restore-running'],
     status: 202,
     response: { round: 'started' },
@@ -255,6 +259,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/drills': {
     text: 'Create a scratch tenant for `quorate check --drill`. It is purged after 30 minutes.',
+    isHarmless: true,
     body: {},
     status: 201,
     response: {
@@ -290,6 +295,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/tokens': {
     text: 'Create an operator token. It has fewer permissions than `API_TOKEN`.',
+    isHarmless: true,
     problems: ['too-many-tokens'],
     body: { name: 'billing', scope: 'tenants:read', ttl: '30d' },
     status: 201,
@@ -320,6 +326,7 @@ export const adminOperations: Operations = {
   },
   'POST /admin/old-kv/values': {
     text: 'Read several values of that namespace. The first line is a JSON array with `{size, metadata}` or null for as many of the names as fit, and the values follow it. A value above 1.5 MiB may be truncated.',
+    isHarmless: true,
     body: { names: ['ann'] },
   },
   'POST /admin/token-keys': {

@@ -6,6 +6,11 @@ export interface OperationDoc {
   readonly text: string;
   /** Error codes in addition to those that problems.ts derives from the route. */
   readonly problems?: readonly ProblemCode[];
+  /**
+   * The operation deletes and replaces nothing, except for a value that the history keeps. Any other
+   * operation but a GET counts as destructive, and the reference asks before it sends one.
+   */
+  readonly isHarmless?: true;
   /** The equivalent call of the client library. `db` is the client. */
   readonly client?: string;
   /**

@@ -10,6 +10,7 @@ const leaderHeaders = { headers: { 'if-match': '"8"' } };
 export const coordinationOperations: Operations = {
   'POST /v1/leases': {
     text: 'Grant a lease',
+    isHarmless: true,
     problems: ['space-quota', 'lease-exists'],
     client: `const lease = await db.leases.grant('30s');
 await db.put('session', 'me', { lease });`,
@@ -31,6 +32,7 @@ await db.put('session', 'me', { lease });`,
   },
   'POST /v1/leases/{id}/keepalive': {
     text: 'Keep a lease alive. Resets its time to live.',
+    isHarmless: true,
     problems: ['lease-not-found'],
     path: '/v1/leases/7/keepalive',
     response: { id: '7', ttl: 30 },
@@ -43,6 +45,7 @@ await db.put('session', 'me', { lease });`,
   },
   'POST /v1/locks/{+name}': {
     text: 'Acquire a lock. With `wait`, the request blocks until you hold the lock or that time has passed.',
+    isHarmless: true,
     problems: ['space-quota', 'lock-held'],
     client: `await db.withLock('locks/job', async (lock) => {
   await lock.put('report', 'done');
@@ -77,6 +80,7 @@ await db.put('session', 'me', { lease });`,
   },
   'POST /v1/locks/{+name}/renew': {
     text: 'Renew a lock. Resets its time to live.',
+    isHarmless: true,
     path: '/v1/locks/locks/job/renew',
     ...holderHeaders,
     response: held,
@@ -89,6 +93,7 @@ await db.put('session', 'me', { lease });`,
   },
   'POST /v1/elections/{+name}/campaign': {
     text: 'Campaign in an election. With `wait`, the request blocks until you are the leader or that time has passed.',
+    isHarmless: true,
     problems: ['space-quota', 'lock-held'],
     client: `for await (const term of db.elect('locks/scheduler', 'a'))
   console.log('leader until this iteration ends');`,
@@ -103,12 +108,14 @@ await db.put('session', 'me', { lease });`,
   },
   'POST /v1/elections/{+name}/renew': {
     text: 'Renew leadership. Resets its time to live.',
+    isHarmless: true,
     path: '/v1/elections/locks/scheduler/renew',
     ...leaderHeaders,
     response: holding,
   },
   'PUT /v1/elections/{+name}': {
     text: "Replace the leader's value",
+    isHarmless: true,
     problems: ['space-quota'],
 
     path: '/v1/elections/locks/scheduler',

@@ -11,6 +11,7 @@ const touched = {
 export const counterOperations: Operations = {
   'POST /v1/increment/{+key}': {
     text: 'Increment a counter. With `ttl` and `max`, the key is a rate limit window.',
+    isHarmless: true,
     problems: ['not-an-integer', 'counter-overflow', 'space-quota', 'bad-key-encoding'],
     client: `const { value, exceeded } = await db.increment('visits', { by: 2, max: 100 });`,
     path: '/v1/increment/visits',
@@ -19,6 +20,7 @@ export const counterOperations: Operations = {
   },
   'POST /v1/increment': {
     text: 'Increment a counter with a binary key. Use `key64` for a key that cannot appear in a URL path.',
+    isHarmless: true,
     problems: ['not-an-integer', 'counter-overflow', 'space-quota', 'range-required'],
     path: '/v1/increment?key64=Lg',
     body: { by: -1 },

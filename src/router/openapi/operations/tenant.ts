@@ -148,6 +148,7 @@ export const tenantOperations: Operations = {
   },
   'POST /v1/tokens': {
     text: 'Create an API token',
+    isHarmless: true,
     problems: ['too-many-tokens'],
     body: { name: 'shop', scope: 'write', prefixes: ['orders/'], ttl: '30d' },
     status: 201,
@@ -170,12 +171,14 @@ export const tenantOperations: Operations = {
   },
   'POST /v1/sign-in': {
     text: 'Sign in with a link. Exchanges a single-use link for an API token.',
+    isHarmless: true,
     body: { link: 'link_ChBh…' },
     status: 201,
     response: { ...token, token: 'quorate_ChBh…' },
   },
   'POST /v1/tickets': {
     text: 'Create a ticket. A ticket lets a browser watch keys or download a snapshot without a token.',
+    isHarmless: true,
     body: { scope: 'watch', ttl: 30 },
     status: 201,
     response: { ticket: '1797963984.n41E…', scope: 'watch', expires_in: 30 },

@@ -1,0 +1,40 @@
+/** Asks the reader to confirm a destructive request, and names the tenant that it would change. */
+import { parse } from '../../client/shape.ts';
+import type { Caller } from '../core/caller.ts';
+import { currentView } from '../core/route.ts';
+import { call } from '../core/service.ts';
+import { confirmAction } from '../shared/confirm.tsx';
+import type { Call } from './document.ts';
+import { type Request, serviceOf } from './request.ts';
+
+export async function confirmRequest(
+  { summary, tags }: Call,
+  request: Request,
+  chosenTenant: string,
+): Promise<boolean> {
+  const origin = currentView();
+  const isAdmin = tags.includes('admin');
+  return confirmAction(
+    {
+      action: 'Send request',
+      detail: `${summary}. This sends a real request, which can delete data: ${request.method} ${request.url}`,
+      tenant: isAdmin ? tenantNamedIn(request) : await tenantAt(chosenTenant),
+      requiresName: isAdmin ? 'always' : 'in-production',
+    },
+    origin,
+  );
+}
+
+/** A request to `default` goes to the token's own tenant, if the token has one. */
+const tenantAt = (name: string): Promise<string> =>
+  call<Caller>(`${serviceOf(name)}/v1/me`).then(
+    ({ tenant }) => tenant,
+    () => name,
+  );
+
+/** The admin API names its tenant in the path or, for an erasure, in the body. */
+function tenantNamedIn({ url, body }: Request): string | null {
+  const inPath = /\/admin\/tenants\/([^/?]+)/.exec(url)?.[1];
+  const { name, id } = ((typeof body === 'string' && parse(body)) || {}) as Record<string, unknown>;
+  return [inPath, name, id].find((text) => typeof text === 'string') ?? null;
+}
