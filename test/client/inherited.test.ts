@@ -83,7 +83,8 @@ test.each(calls)('inherited options cause the same requests (%#)', async (call) 
     const sent: unknown[] = [];
     const fetch = async (url: string, { headers, body, cf }: any) => {
       const path = url.replace(/[?&]timeout=\d+ms/, '');
-      sent.push([path.split(/[?&]/).sort(), headers, body && JSON.parse(body), cf]);
+      const fields = JSON.stringify(headers).replace(/[\da-f-]{32,}/g, 'random');
+      sent.push([path.split(/[?&]/).sort(), fields, body && JSON.parse(body), cf]);
       return problem(400, 'reached')(undefined as never);
     };
     const db = connect({ fetch });
