@@ -1,82 +1,161 @@
-/** The customer's page. Wrangler bundles this file into public/page.js. */
+/**
+ * The customer's page. Wrangler bundles this file into public/page.js.
+ *
+ * All tabs share this state in localStorage:
+ *   customer             the ID of the customer who is signed in
+ *   CUSTOMER/payment/ID  the amount of a payment whose outcome is unknown
+ *   CUSTOMER/receipt     the outcome of the last payment
+ */
 import { connect } from 'quorate/client';
 
-const [signUp, account, owner, balance, pay, erase, message] = [
-  'sign-up',
-  'account',
-  'owner',
-  'balance',
-  'pay',
-  'erase',
-  'message',
-].map((id) => document.getElementById(id));
-let live;
+const $ = (id) => document.getElementById(id);
+const say = (text) => ($('message').textContent = text);
+const keysOf = (prefix) => Object.keys(localStorage).filter((key) => key.startsWith(prefix));
+const unsettledKey = () => keysOf(`${customer}/payment/`)[0];
 
-/** Returns true on success, false on a refusal, and null if the outcome is unknown. */
-async function send(method, path, body, headers) {
-  const response = await fetch(path, { method, headers, body: JSON.stringify(body) }).catch(
-    () => null,
-  );
-  message.textContent = response?.ok
-    ? ''
-    : ((await response?.text()) ?? 'No connection. Try again.');
-  return response && response.status < 500 ? response.ok : null;
+/** The customer whom this tab shows, or null. */
+let customer;
+let watching = new AbortController();
+
+/** Returns null if the response is lost. */
+const send = (method, path, body, headers) =>
+  fetch(path, { method, headers, body: JSON.stringify(body) }).catch(() => null);
+
+/** Shows the shared state, which another tab may have changed. */
+function render() {
+  if (customer !== localStorage.getItem('customer')) {
+    customer = localStorage.getItem('customer');
+    watching.abort();
+    watching = new AbortController();
+    $('sign-up').hidden = Boolean(customer);
+    $('sign-out').hidden = !customer;
+    $('account').hidden = $('stale').hidden = true;
+    for (const id of ['owner', 'balance', 'new-key', 'message']) $(id).textContent = '';
+    for (const form of document.forms) form.reset();
+    $('export').search = `customer=${customer}`;
+    if (customer) followBalance(customer, watching.signal);
+  }
+  const key = unsettledKey();
+  $('pay').elements.fields.disabled = Boolean(key);
+  $('unsettled').hidden = !key;
+  $('unsettled-amount').textContent = key ? localStorage.getItem(key) : '';
+  $('receipt').textContent = key ? '' : localStorage.getItem(`${customer}/receipt`);
 }
 
-function show(isSignedIn) {
-  [signUp.hidden, account.hidden] = [isSignedIn, !isSignedIn];
-  if (!isSignedIn) live?.close();
-}
-
-function onError(error) {
-  if (error.status === 401 || error.code === 'tenant-not-found') show(false);
-  else message.textContent = error.message;
-}
-
-function onEvent({ type, state, error }) {
-  if (type !== 'config') return;
-  if (state === 'live') message.textContent = '';
-  // A watch also ends at a restore, so only the status of the next load counts.
-  else if (error?.status && !error.retryable) onError(error);
-}
-
-/** A live configuration reconnects by itself, and loads again after a restore. */
-async function follow() {
-  live?.close();
-  live = await connect('/my/store', { onEvent }).config('account/');
-  const render = () => {
-    owner.textContent = live.get('profile')?.name;
-    balance.textContent = live.get('credits');
-  };
-  live.on('change', render);
+/** Returns to the sign-in form, unless somebody else has signed in since. */
+function leave(id, message = 'Your session has ended. Sign in again.') {
+  if (localStorage.getItem('customer') === id) localStorage.removeItem('customer');
   render();
-  show(true);
+  if (!customer) say(message);
 }
 
-signUp.onsubmit = async (event) => {
+/** Once it has loaded, a live configuration reconnects by itself, and loads again after a restore. */
+async function followBalance(id, signal) {
+  const showError = (error) => {
+    if (signal.aborted) return;
+    $('stale').hidden = !error;
+    // A watch also ends at a restore, so only the status of the next load counts.
+    if (!error?.status || error.retryable) return;
+    if (error.status === 401 || error.code === 'tenant-not-found') leave(id);
+    else if (error.code === 'tenant-suspended') say('This account is suspended.');
+  };
+  const onEvent = ({ type, error }) => type === 'config' && showError(error);
+  try {
+    const live = await connect('/my/store', { onEvent }).config('account/', {
+      signal,
+      timeout: '5s',
+    });
+    const show = () => {
+      if (signal.aborted) return;
+      $('owner').textContent = live.get('profile')?.name;
+      $('balance').textContent = live.get('credits');
+      $('account').hidden = false;
+    };
+    live.on('change', show);
+    show();
+  } catch (error) {
+    showError(error);
+    setTimeout(() => signal.aborted || followBalance(id, signal), 2_000);
+  }
+}
+
+/** Sends a saved payment. Every attempt has the same ID, so the Worker charges it at most once. */
+async function settle(key) {
+  const [payer, , id] = key.split('/');
+  const amount = Number(localStorage.getItem(key));
+  say('');
+  const response = await send('POST', `/my/payments?customer=${payer}`, { id, amount });
+  // Another attempt may have settled the payment in the meantime.
+  if (localStorage.getItem(key) === null) return render();
+  const receipt = {
+    200: `Paid ${amount} credits.`,
+    201: `Paid ${amount} credits.`,
+    400: `Not paid: ${amount} is not a valid amount.`,
+    402: `Not paid: you have fewer than ${amount} credits.`,
+  }[response?.status];
+  // Any other response, even a 401, leaves open whether an earlier attempt was charged.
+  if (!receipt) return showFailure(payer, response);
+  localStorage.setItem(`${payer}/receipt`, receipt);
+  localStorage.removeItem(key);
+  render();
+}
+
+function showFailure(id, response) {
+  if (id !== customer) return;
+  if (response?.status === 401) leave(id);
+  else if (response?.status === 403) say('This account is suspended.');
+  else say('The service did not confirm your request. Try again.');
+}
+
+$('pay').onsubmit = (event) => {
   event.preventDefault();
-  const { name, invitation } = Object.fromEntries(new FormData(signUp));
-  localStorage.accountKey ??= crypto.randomUUID();
-  const body = { accountKey: localStorage.accountKey, name };
-  if (await send('POST', '/signup', body, { authorization: `Bearer ${invitation}` }))
-    await follow().catch(onError);
+  if (unsettledKey()) return render();
+  // The payment is saved before it is sent, so it survives a reload, a closed tab and a sign-out.
+  const key = `${customer}/payment/${crypto.randomUUID()}`;
+  localStorage.setItem(key, $('pay').elements.amount.valueAsNumber);
+  $('pay').reset();
+  render();
+  settle(key);
 };
 
-/** The payment keeps its ID until its outcome is known, so neither a retry nor a reload charges twice. */
-pay.onsubmit = async (event) => {
+$('retry').onclick = () => (unsettledKey() ? settle(unsettledKey()) : render());
+
+/** The browser does not keep the account key, because the next person could sign in with it. */
+$('sign-up').onsubmit = async (event) => {
   event.preventDefault();
-  sessionStorage.paymentId ??= crypto.randomUUID();
-  const payment = { id: sessionStorage.paymentId, amount: pay.elements.amount.valueAsNumber };
-  if ((await send('POST', '/my/payments', payment)) === null) return;
-  sessionStorage.removeItem('paymentId');
-  pay.reset();
+  const { name, invitation, key } = $('sign-up').elements;
+  // A new key stays in the form, so that a retry finds the same account.
+  key.value ||= crypto.randomUUID();
+  const body = { accountKey: key.value, name: name.value };
+  const response = await send('POST', '/signup', body, {
+    authorization: `Bearer ${invitation.value}`,
+  });
+  const account = response?.ok && (await response.json().catch(() => null));
+  if (response?.status === 401) return say('The invitation code is wrong.');
+  if (response?.status === 400) return say('The name or the account key is not valid.');
+  if (!account) return showFailure(null, response);
+  localStorage.setItem('customer', account.id);
+  render();
+  $('new-key').textContent = `Save your account key to sign in again: ${body.accountKey}`;
 };
 
-erase.onclick = async () => {
+$('sign-out').onclick = async () => {
+  const id = customer;
+  if ((await send('POST', '/signout'))?.ok) leave(id, 'You are signed out.');
+  else say('You are still signed in, because the service did not respond. Try again.');
+};
+
+$('erase').onclick = async () => {
+  const id = customer;
   if (!confirm('Delete your account and its backups permanently?')) return;
-  if (!(await send('DELETE', '/my/account'))) return;
-  localStorage.removeItem('accountKey');
-  show(false);
+  const response = await send('DELETE', `/my/account?customer=${id}`);
+  if (!response?.ok) return showFailure(id, response);
+  for (const key of keysOf(`${id}/`)) localStorage.removeItem(key);
+  if (response.status === 204) leave(id, 'Your account and its backups are deleted.');
+  else leave(id, 'Your account is closed, but some of its data is not deleted yet.');
 };
 
-follow().catch(onError);
+addEventListener('storage', render);
+// The Back button can restore a page that has missed those events.
+addEventListener('pageshow', render);
+render();

@@ -41,17 +41,21 @@ it('creates one tenant near the customer, however often the sign-up is sent', as
 });
 
 it('charges a valid payment once, and never overdraws', async () => {
-  const { session } = await signUp();
+  const { id: storeId, session } = await signUp();
   for (const amount of [-5, 0, 1.5, '5', 2 ** 53]) expect(await pay(session, amount)).toBe(400);
   const id = crypto.randomUUID();
   const twice = await Promise.all([pay(session, 60, id), pay(session, 60, id)]);
   expect(twice.sort()).toEqual([200, 201]);
-  expect([await pay(session, 1, id), await pay(session, 60)]).toEqual([409, 402]);
+  const declined = crypto.randomUUID();
+  expect([await pay(session, 1, id), await pay(session, 60, declined)]).toEqual([409, 402]);
   expect(await read('/my/export', session)).toEqual({
     'account/credits': 40,
     'account/profile': { name: 'Ann' },
     [`payments/${id}`]: { amount: 60 },
+    [`payments/${declined}`]: { amount: 60, declined: true },
   });
+  await openTenant(env as QuorateEnv, { id: storeId }).put('account/credits', 100);
+  expect(await pay(session, 60, declined)).toBe(402);
 });
 
 it('lets a customer only read, and only from this site', async () => {

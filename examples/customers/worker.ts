@@ -78,6 +78,13 @@ app.use('/my/*', onlyThisSite, (c, next) =>
   jwt({ secret: c.env.SESSION_SECRET, alg: 'HS256', cookie: 'session' })(c, next),
 );
 
+/** The page names the customer whom it shows, because somebody else may have signed in since, in another tab. */
+app.use('/my/*', async (c, next) => {
+  const { id } = customer(c);
+  if ((c.req.query('customer') ?? id) !== id) return c.text('Another customer is signed in', 401);
+  return next();
+});
+
 /** If the customer has signed up before, `create` throws, and the error has the tenant. */
 function existingTenant(error: unknown): Tenant {
   if (error instanceof QuorateError && error.code === 'tenant-exists' && error.details.tenant)
@@ -106,18 +113,33 @@ app.post('/signup', async (c) => {
   return c.json({ id: storeId });
 });
 
+app.post('/signout', onlyThisSite, (c) => {
+  deleteCookie(c, 'session');
+  return c.body(null, 204);
+});
+
+/** The first outcome of a payment is stored under its ID, and every later attempt gets the same one. */
 app.post('/my/payments', async (c) => {
   const { id, amount } = await bodyOf(c, Payment);
+  const db = openTenant(c.env, customer(c));
   try {
-    await openTenant(c.env, customer(c)).transaction((tx) => {
-      tx.increment('account/credits', { by: -amount, min: 0 });
-      tx.create(`payments/${id}`, { amount });
-    });
+    await db
+      .transaction((tx) => {
+        tx.increment('account/credits', { by: -amount, min: 0 });
+        tx.create(`payments/${id}`, { amount });
+      })
+      .catch(async (error) => {
+        if (error.code !== 'counter-limit') throw error;
+        // Without this record, a delayed attempt could be charged after the customer has bought credits.
+        await db.transaction((tx) => tx.create(`payments/${id}`, { amount, declined: true }));
+        throw error;
+      });
     return c.json({ id, amount }, 201);
   } catch (error) {
     if (!(error instanceof Conflict && error.item)) throw error;
-    const isSame = error.item.json<{ amount: number }>().amount === amount;
-    return isSame ? c.json({ id, amount }) : c.text('This ID belongs to another payment', 409);
+    const first = error.item.json<{ amount: number; declined?: true }>();
+    if (first.amount !== amount) return c.text('This ID belongs to another payment', 409);
+    return first.declined ? c.text('Not enough credits', 402) : c.json({ id, amount });
   }
 });
 

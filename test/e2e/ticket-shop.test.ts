@@ -75,6 +75,7 @@ async function expectLivePage(step: string, url: URL): Promise<void> {
   onTestFinished(() => browser.close());
   await withPage(browser, url.href, async (page) => {
     await page.getByText('Tickets sold: 3').waitFor();
+    expect(await page.locator('meta[name=viewport]').count()).toBe(1);
     await expectOutput(step, url);
     await page.getByText('Tickets sold: 4').waitFor();
   });
