@@ -200,11 +200,13 @@ export function warnOfHistory(): void {
 }
 
 /** Prints any further notes about a restored tenant, and returns the exit code. */
-export function reportRestored({ wanted, replaced, warning }: Json): number {
+export function reportRestored({ wanted, replaced, warning }: Json, name: string): number {
   if (warning) warn(String(warning));
   const former = replaced as { readonly id: string; readonly was_empty: boolean } | undefined;
   if (former?.was_empty === false)
-    console.error(`The previous data is now the deleted tenant with the ID ${former.id}.`);
+    console.error(
+      `The data from before the restore is kept until it is purged. To bring it back, run: quorate tenants undelete ${name} ${former.id} --replace`,
+    );
   if (wanted === undefined) return 0;
   console.error(
     'The data is restored, but the tenant lacks members or does not accept requests yet. The service keeps trying, and `quorate status` shows the current state.',

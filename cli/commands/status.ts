@@ -17,7 +17,16 @@ interface Report {
 }
 
 const pollMs = 1_000;
-const fields = ['role', 'term', 'commitIndex', 'appliedIndex', 'revision', 'health', 'error'];
+const fields = [
+  'role',
+  'term',
+  'commitIndex',
+  'appliedIndex',
+  'revision',
+  'health',
+  'region',
+  'error',
+];
 
 export function defineStatus(program: Command): void {
   defineAction(
@@ -33,7 +42,12 @@ export function defineStatus(program: Command): void {
       const { status, cluster, fault }: Report = wait
         ? await untilReady(connection)
         : { ...(await statusOf(connection)), cluster: await nodesOf(connection, [401, 403, 404]) };
-      const rows = memberTable(status.members, fields);
+      // A single server's members have no region, and need no column for it.
+      const members = status.members.map((member) => ({
+        ...member,
+        region: member.region ?? undefined,
+      }));
+      const rows = memberTable(members, fields);
       if (connection.isJson) print(true, { ...status, ...cluster }, []);
       else {
         print(false, null, rows);

@@ -98,6 +98,29 @@ it.each([
   expect(result).toEqual({ code, errors: expect.stringContaining(error) });
 });
 
+it("list and get show where the data lives, and get names the settings' revision", async () => {
+  const tenant = { name: 'acme', revision: 1, regions: [], member_regions: ['weur', 'enam'] };
+  const out = vi.spyOn(console, 'log').mockImplementation(() => {});
+  onTestFinished(() => out.mockRestore());
+  await tenants('list', () => [200, { items: [tenant], next_cursor: null }]);
+  await tenants('get acme', () => [200, tenant]);
+  expect(out.mock.calls.join('\n')).toMatch(
+    /^acme +- +weur,enam$.*^settings_revision +1$.*^member_regions +weur,enam$/ms,
+  );
+});
+
+it('backups mentions a round in progress', async () => {
+  const response = { items: [], next_cursor: null, schedule: { next_round_at: null } };
+  const { errors } = await tenants('backups acme', () => [200, response]);
+  expect(errors).toContain('A round of backups is in progress');
+});
+
+it('a restore names the command that brings the previous data back', async () => {
+  const restored = { group: '_1', revision: 2, replaced: { id: 'acme', was_empty: false } };
+  const { errors } = await tenants('restore acme acme/x.snapshot --replace', () => [200, restored]);
+  expect(errors).toContain('quorate tenants undelete acme acme --replace');
+});
+
 it('backups reports that there are none, and that none are scheduled', async () => {
   const response = { items: [], next_cursor: null, scheduled: false, warnings: [] };
   expect(await tenants('backups', () => [200, response])).toEqual({

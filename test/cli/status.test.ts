@@ -59,6 +59,13 @@ test("the status table uses the manual's terms, not the API's", { tags: 'long' }
   expect(out).toMatch(/member +role +health,1 +none +uninitialized/);
 });
 
+test("the status table has the members' regions", { tags: 'long' }, async () => {
+  const members = [{ place: 1, region: 'weur', role: 'leader' }];
+  const notFound = problem(404, 'not-found');
+  const { out } = await wait([notFound, reply(200, { members }), notFound]);
+  expect(out).toMatch(/member +role +region,1 +leader +weur/);
+});
+
 test('status --wait fails immediately if the token is rejected', { tags: 'long' }, async () => {
   expect(await wait([problem(401, 'unauthenticated')])).toMatchObject({ code: 3 });
 });

@@ -85,6 +85,7 @@ describe('on Cloudflare', { tags: 'long' }, () => {
       expect(await riskOf(acme)).toBeUndefined();
       await change(acme, { size: 3 });
       expect(regionsOf(acme).sort()).toEqual(europe.toSorted());
+      expect(await acme.record()).toMatchObject({ regions: [], member_regions: regionsOf(acme) });
     },
   );
 

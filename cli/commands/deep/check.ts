@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { QuorateError } from '../../../client/index.ts';
 import type { Duration } from '../../../client/time.ts';
-import type { Connection } from '../connection.ts';
+import { type Connection, selectedTenant } from '../connection.ts';
 import { adminEndpoint, requestJson, tenantPath } from '../requests.ts';
 import { rotateLeadership } from './leaders.ts';
 import { clients, Load } from './load.ts';
@@ -36,9 +36,6 @@ export async function checkDeeply(connection: Connection, options: DeepOptions):
   printReport(connection.isJson, { ...report, notes });
   return report.ok ? 0 : 1;
 }
-
-/** The tenant that the flags, the login or the URL name. */
-export const selectedTenant = ({ calls }: Connection) => /\/t\/([^/]+)$/.exec(calls.base)?.[1];
 
 async function createIfMissing(connection: Connection): Promise<void> {
   const name = selectedTenant(connection);

@@ -11,8 +11,8 @@ import {
   scratchLifetimeMs,
 } from '../../../src/common/protocol/drill.ts';
 import { isLoopback } from '../../serving/urls.ts';
-import type { Connection } from '../connection.ts';
-import { type DeepOptions, measure, selectedTenant } from '../deep/check.ts';
+import { type Connection, selectedTenant } from '../connection.ts';
+import { type DeepOptions, measure } from '../deep/check.ts';
 import { Load } from '../deep/load.ts';
 import { statusOrNull } from '../deep/members.ts';
 import { emptyReport, judge, printReport, type Report } from '../deep/report.ts';
@@ -34,7 +34,7 @@ import { ScratchTenant } from './scratch.ts';
 
 /** A field is null if it was not measured. docs/reference/cli.md explains each code of a finding. */
 const noResults = () => ({
-  platform: null as Scratch['platform'] | null,
+  platform: null as Scratch['platform'] | 'local' | null,
   founding_ms: null as number | null,
   lost_writes: null as number | null,
   expiry_late_ms: null as number | null,
@@ -104,12 +104,13 @@ class Drill {
     const sinceMs = performance.now();
     const scratch = await requestJson<Scratch>(admin, 'POST', '/admin/drills', { like });
     results.founding_ms = Math.round(performance.now() - sinceMs);
-    results.platform = scratch.platform;
+    // Under `wrangler dev`, the Worker cannot tell that it does not run on Cloudflare.
+    const isLocal =
+      scratch.platform === 'cloudflare' && isLoopback(new URL(deployment.calls.base).hostname);
+    results.platform = isLocal ? 'local' : scratch.platform;
     if (scratch.platform !== 'cloudflare')
       this.notes.push('Not tested: Cloudflare (this server runs elsewhere).');
-    // Under `wrangler dev`, the Worker cannot tell that it does not run on Cloudflare.
-    else if (isLoopback(new URL(deployment.calls.base).hostname))
-      this.notes.push('Not tested: Cloudflare (the URL is a loopback address).');
+    else if (isLocal) this.notes.push('Not tested: Cloudflare (the URL is a loopback address).');
     this.tenant = new ScratchTenant(deployment, scratch);
     const { connection } = this.tenant;
     console.error(
@@ -210,7 +211,7 @@ class Drill {
     const { leader: member = 1, members = [] } = (await statusOrNull(tenant.connection)) ?? {};
     results.restarts = members.map(({ place, boot }) => ({ member: place, restarts: boot - 1 }));
     // A self-hosted server has no such limits, and the load would slow its other tenants.
-    if (results.platform !== 'cloudflare') return;
+    if (tenant.settings.platform !== 'cloudflare') return;
     const for_ms = Math.min(30_000, Math.ceil(this.options.forMs / 2));
     await this.probe({ action: 'parallel', member });
     await this.probe({ action: 'subrequests', member, for_ms });
@@ -238,7 +239,7 @@ class Drill {
           'majority',
           `There is no quorum without ${name}, which has ${voters.length} of ${size} voters.`,
         );
-    results.round_trips = await measureRoundTrips(tenant, status);
+    results.round_trips = await measureRoundTrips(tenant, status, results.platform === 'local');
     for (const { between, ms, too_close } of results.round_trips)
       if (too_close)
         this.find(

@@ -12,9 +12,14 @@ export interface RoundTrip {
   readonly assumed_ms: number | null;
 }
 
-export async function measureRoundTrips(tenant: ScratchTenant, { members }: Status) {
+/** The members of a local server have regions, but run on one machine. */
+export async function measureRoundTrips(
+  tenant: ScratchTenant,
+  { members }: Status,
+  isLocal = false,
+) {
   const trips: RoundTrip[] = [];
-  const hasRegions = tenant.settings.platform === 'cloudflare';
+  const hasRegions = tenant.settings.platform === 'cloudflare' && !isLocal;
   for (const [at, a] of members.entries())
     for (const b of members.slice(at + 1)) {
       const ping = { action: 'ping', member: a.place, peer: b.place } as const;

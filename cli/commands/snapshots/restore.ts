@@ -8,7 +8,7 @@ import { configOf } from '../../../src/common/settings/config.ts';
 import { EtcdSnapshot } from '../../etcd-file/read.ts';
 import { quorateFileOf } from '../../etcd-file/to-quorate.ts';
 import { limitYoungGeneration } from '../../serving/young-generation.ts';
-import type { Connection } from '../connection.ts';
+import { type Connection, selectedTenant } from '../connection.ts';
 import { integer, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
 import { inOneLine, print, table } from '../output.ts';
@@ -77,7 +77,7 @@ async function restore(connection: Connection, file: string, flags: Flags): Prom
   if (at !== undefined) await revert(connection, at);
   print(connection.isJson, restored, table([restored], ['group', 'revision', 'voters', 'detail']));
   if (isLossy) console.error('The tenant is restored, but lacks what the warnings above describe.');
-  return reportRestored(restored) || (isLossy ? 4 : 0);
+  return reportRestored(restored, selectedTenant(connection) ?? 'NAME') || (isLossy ? 4 : 0);
 }
 
 async function uploadEtcd(

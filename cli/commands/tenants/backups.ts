@@ -104,6 +104,10 @@ export function defineBackups(tenants: Command): void {
       const status = await backupStatusOf(connection);
       print(connection.isJson, { items, key_id: status?.key_id }, table(items, fields));
       if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
+      if (status?.schedule?.next_round_at === null)
+        console.error(
+          'A round of backups is in progress. Run this command again to see its backups.',
+        );
       for (const { backup, taken_at } of items)
         if (isFromFuture({ atMs: Date.parse(String(taken_at)) }, dateMs()))
           warn(futureWarning(String(backup)));
@@ -176,7 +180,7 @@ export function defineRestore(tenants: Command): void {
       const restored = (await response.json()) as Json;
       const fields = ['group', 'revision', 'voters', 'detail'];
       print(connection.isJson, restored, table([restored], fields));
-      return reportRestored(restored);
+      return reportRestored(restored, name);
     },
   );
 }

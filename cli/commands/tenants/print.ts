@@ -5,10 +5,12 @@ import { waitUntilSettled } from '../settled.ts';
 
 export const tenantFields = ['name', 'state', 'size', 'regions', 'labels', 'created_at'];
 
-/** The columns for replicas and local reads appear only if a tenant has used them. */
+/** The further columns appear only if a tenant has them. */
 export const fieldsOf = (tenants: readonly Json[]) => [
   ...tenantFields,
-  ...['replicas', 'local_reads'].filter((field) => tenants.some((tenant) => field in tenant)),
+  ...['member_regions', 'replicas', 'local_reads'].filter((field) =>
+    tenants.some((tenant) => field in tenant),
+  ),
 ];
 
 /**

@@ -85,7 +85,11 @@ export function defineGet(tenants: Command): void {
     'quorate tenants get acme',
     async (connection, name: string) => {
       const tenant = await requestJson(adminEndpoint(connection), 'GET', tenantPath(name));
-      const rows = Object.entries(tenant).map(([field, value]) => [field, cell(value)]);
+      const rows = Object.entries(tenant).map(([field, value]) => [
+        // The API's name could be taken for the revision of the data, which is in `usage`.
+        field === 'revision' ? 'settings_revision' : field,
+        cell(value),
+      ]);
       print(connection.isJson, tenant, rows);
     },
   );

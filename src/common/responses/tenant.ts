@@ -84,6 +84,8 @@ export const tenantSchema = v.strictObject({
   warning: v.optional(v.string()),
   /** The members' slots and the storage in use, from the leader's last report. */
   members: v.optional(v.array(wholeNumber)),
+  /** The regions that hold a copy of the data, from the same report. Unlike `regions`, it is not a setting. */
+  member_regions: v.optional(v.array(v.string())),
   usage: v.optional(
     v.strictObject({ bytes: wholeNumber, revision: wholeNumber, reported_at: v.string() }),
   ),

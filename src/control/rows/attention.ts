@@ -32,6 +32,14 @@ export function lacksLocalReads({ tenant }: TenantRecord, usage: TenantUsage | u
   return tenant.local_reads === true && usage !== undefined && !usage.hasLocalReads;
 }
 
+/** The regions of all reported members, including replicas. */
+export function reportedRegions(record: TenantRecord, { members, regions }: TenantUsage): string[] {
+  const { foundingRegions } = placementOf(record);
+  const regionOf = (slot: number) =>
+    assignedRegion(foundingRegions, slot) ?? regions?.[slot] ?? 'unknown';
+  return [...new Set(members.map(regionOf))];
+}
+
 /** A group that does not have its size, as in the middle of a move, is not judged. */
 export function reportedRegionRisk(
   record: TenantRecord,

@@ -45,7 +45,12 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { alertsOf, type Reason } from '../rows/alerts.ts';
-import { attentionReasonsOf, outageReasonsOf, reportedRegionRisk } from '../rows/attention.ts';
+import {
+  attentionReasonsOf,
+  outageReasonsOf,
+  reportedRegionRisk,
+  reportedRegions,
+} from '../rows/attention.ts';
 import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
 import { lostChangeOf } from '../rows/outdated.ts';
 import {
@@ -407,6 +412,7 @@ export async function withUsage(
     return {
       ...tenant,
       members: [...members],
+      ...(usage.regions && { member_regions: reportedRegions(record, usage) }),
       usage: { bytes, revision, reported_at },
       ...attention,
       ...(region_risk && { region_risk }),
