@@ -1,5 +1,5 @@
 /** The documentation: its pages in reading order, and their sections for the search. */
-import { lexer, type TokensList } from 'marked';
+import { lexer, type Token, type TokensList } from 'marked';
 
 export interface Chapter {
   /** The name that links use, without `.md`. */
@@ -7,7 +7,6 @@ export interface Chapter {
   readonly title: string;
   /** Its group in docs/README.md. */
   readonly group: string;
-  readonly tokens: TokensList;
   readonly sections: readonly Section[];
 }
 
@@ -17,69 +16,46 @@ export interface Section {
   readonly title: string;
   /** The heading level, where 1 is the page's title. */
   readonly depth: number;
-  /** The section's text in lowercase, for searching. */
-  readonly words: string;
+  /** The section's blocks, starting with its heading. */
+  readonly tokens: readonly Token[];
 }
 
 /** An entry of /docs/book.json. */
 export type BookPage = Pick<Chapter, 'name' | 'title' | 'group'> & { readonly text: string };
 
 export function chaptersOf(pages: readonly BookPage[]): readonly Chapter[] {
-  return pages.map(({ name, title, group, text }) => {
-    const tokens = lexer(text);
-    return { name, title, group, tokens, sections: sectionsOf(title, tokens) };
-  });
+  return pages.map(({ name, title, group, text }) => ({
+    name,
+    title,
+    group,
+    sections: sectionsOf(title, lexer(text)),
+  }));
 }
 
 function sectionsOf(title: string, tokens: TokensList): Section[] {
-  const sections = [{ id: '', title, depth: 1, words: title.toLowerCase() }];
+  const sections = [{ id: '', title, depth: 1, tokens: [] as Token[] }];
+  const uses = new Map<string, number>();
   for (const token of tokens) {
-    if (token.type === 'heading' && token.depth > 1)
-      sections.push({
-        id: idOf(token.text),
-        title: plain(token.text),
-        depth: token.depth,
-        words: '',
-      });
-    const last = sections.at(-1);
-    if (last) last.words += `\n${plain(token.raw).toLowerCase()}`;
+    if (token.type === 'heading') {
+      const anchor = idOf(token.text);
+      const earlier = uses.get(anchor) ?? 0;
+      uses.set(anchor, earlier + 1);
+      // GitHub numbers repeated headings in the same way.
+      const id = earlier === 0 ? anchor : `${anchor}-${earlier}`;
+      if (token.depth > 1)
+        sections.push({ id, title: plain(token.text), depth: token.depth, tokens: [] });
+    }
+    sections.at(-1)?.tokens.push(token);
   }
   return sections;
 }
 
-const plain = (markdown: string): string => markdown.replace(/[`*]|\]\([^)]*\)|\[/g, '');
+export const plain = (markdown: string): string => markdown.replace(/[`*]|\]\([^)]*\)|\[/g, '');
 
 /** Builds a heading's anchor as GitHub does, so that links work on both sites. */
-export const idOf = (heading: string): string =>
+const idOf = (heading: string): string =>
   plain(heading)
     .toLowerCase()
     .replace(/[^\p{L}\p{N}\s_-]/gu, '')
     .trim()
     .replace(/\s/g, '-');
-
-export interface Hit {
-  readonly chapter: Chapter;
-  readonly section: Section;
-}
-
-const hitsMax = 12;
-
-/** Returns the sections that contain every word. Sections with a word in their title come first. */
-export function searchChapters(
-  chapters: readonly Chapter[],
-  words: readonly string[],
-): readonly Hit[] {
-  const hits = chapters.flatMap((chapter) =>
-    chapter.sections
-      .filter((section) => words.every((word) => section.words.includes(word)))
-      .map((section) => ({ chapter, section })),
-  );
-  // Only the start of a word counts, or "rate" would match every title with "Quorate".
-  const spaced = (text: string) => ` ${text.toLowerCase()}`.replace(/\W+/g, ' ');
-  const matchesTitle = ({ section }: Hit) =>
-    words.some((word) => spaced(section.title).includes(spaced(word)));
-  const { named = [], others = [] } = Object.groupBy(hits, (hit) =>
-    matchesTitle(hit) ? 'named' : 'others',
-  );
-  return [...named, ...others].slice(0, hitsMax);
-}

@@ -1,10 +1,9 @@
 /** Renders one page of the documentation. Its Markdown becomes elements, never an HTML string. */
 import type { MarkedToken, Token, Tokens } from 'marked';
 import type { ComponentChildren, JSX } from 'preact';
-import { useEffect } from 'preact/hooks';
 import { hrefOf, route } from '../core/route.ts';
 import { Example } from '../shared/example.tsx';
-import { type Chapter, idOf } from './book.ts';
+import type { Chapter } from './book.ts';
 import './chapter.css';
 
 interface ChapterProps {
@@ -13,15 +12,14 @@ interface ChapterProps {
 }
 
 export function ChapterPage({ chapter, next }: ChapterProps): JSX.Element {
-  const { path } = route.value;
-  useEffect(() => {
-    if (path) document.getElementById(path)?.scrollIntoView();
-  }, [path]);
-  const linksToNext = chapter.tokens.some(({ raw }) => raw.startsWith('Next: '));
+  const blocks = chapter.sections.flatMap(({ id, tokens }) =>
+    tokens.map((token) => ({ id, token })),
+  );
+  const linksToNext = blocks.some(({ token }) => token.raw.startsWith('Next: '));
   return (
     <main class="page ref-chapter">
-      {chapter.tokens.map((token, at) => (
-        <Block key={at} token={token as MarkedToken} name={chapter.name} />
+      {blocks.map(({ id, token }, at) => (
+        <Block key={at} token={token as MarkedToken} name={chapter.name} anchor={id} />
       ))}
       {next && !linksToNext && (
         <p class="ref-next">
@@ -38,12 +36,16 @@ interface TokenProps {
   readonly name: string;
 }
 
-function Block({ token, name }: TokenProps): JSX.Element | null {
+function Block({
+  token,
+  name,
+  anchor,
+}: TokenProps & { readonly anchor?: string }): JSX.Element | null {
   switch (token.type) {
     case 'heading': {
       const Heading = `h${token.depth}` as 'h1';
       return (
-        <Heading id={idOf(token.text)}>
+        <Heading id={anchor || undefined}>
           <Inline tokens={token.tokens} name={name} />
         </Heading>
       );
@@ -161,6 +163,7 @@ function Span({ token, name }: TokenProps): JSX.Element {
     case 'link':
       // A bare URL stays plain text, because it may point to the reader's own machine.
       if (token.href === token.text && token.href.startsWith('http')) return <>{token.text}</>;
+      if (!isServed(token.href)) return <FileLink token={token} name={name} />;
       return (
         <Link to={token.href.startsWith('#') ? `${name}.md${token.href}` : token.href}>
           <Inline tokens={token.tokens} name={name} />
@@ -174,11 +177,23 @@ function Span({ token, name }: TokenProps): JSX.Element {
   }
 }
 
-/** Files outside docs/ are not served, so links to them become plain text. */
+const isServed = (href: string) =>
+  /^(#|https?:|[\w-]+\.md(#|$))/.test(href) && !href.startsWith('README.md');
+
+/** Only the manual's pages are served, so a link to another file shows its path in the repository. */
+function FileLink({ token, name }: { readonly token: Tokens.Link; readonly name: string }) {
+  const path = new URL(token.href, 'file:///docs/').pathname.slice(1);
+  if (token.text.replaceAll('`', '') === path) return <code>{path}</code>;
+  return (
+    <>
+      <Inline tokens={token.tokens} name={name} /> (<code>{path}</code>)
+    </>
+  );
+}
+
 function Link({ to, children }: { readonly to: string; readonly children: ComponentChildren }) {
   const [, page, path = ''] = /^([\w-]+)\.md(?:#(.+))?$/.exec(to) ?? [];
   if (page) return <a href={hrefOf({ ...route.value, page, path, options: {} })}>{children}</a>;
-  if (!/^https?:/.test(to)) return <>{children}</>;
   return (
     <a href={to} rel="noreferrer" target="_blank">
       {children}

@@ -20,9 +20,10 @@ import { Logo } from '../shared/logo.tsx';
 import { onDemand } from '../shared/on-demand.tsx';
 import { useQuery, Waiting } from '../shared/query.tsx';
 import { SignIn } from '../sign-in.tsx';
-import { type BookPage, chaptersOf } from './book.ts';
+import { type BookPage, type Chapter, chaptersOf } from './book.ts';
 import { ChapterPage } from './chapter.tsx';
 import { readDescription } from './document.ts';
+import { useScrollPosition } from './scroll.ts';
 import { routeTo, Sidebar } from './sidebar.tsx';
 import { Start } from './start.tsx';
 
@@ -31,23 +32,27 @@ const CallPage = onDemand(async () => (await import('./call.tsx')).CallPage);
 const loadManual = async (signal: AbortSignal) =>
   chaptersOf(await fetchJson<BookPage[]>(`${root}/docs/book.json`, { signal }));
 
+/** A URL without a page has the console's default page, `keys`. */
+const chapterAt = (page: string, chapters: readonly Chapter[]) =>
+  page === 'guide' || page === 'keys' ? chapters[0] : chapters.find(({ name }) => name === page);
+
 export function Reference(): JSX.Element {
   const { data, fault } = useQuery(readDescription, []);
-  const { data: chapters, fault: chaptersError } = useQuery(loadManual, []);
+  const manual = useQuery(loadManual, []);
+  const chapters = manual.data ?? [];
   const { tenant, page } = route.value;
   const call = data?.groups
     .flatMap(({ calls }) => calls)
     .find((operation) => operation.operationId === page);
-  // A URL that names no known page opens the first page of the guide.
-  const isApi = call !== undefined || page === 'start';
-  const chapter = isApi
-    ? undefined
-    : (chapters?.find(({ name }) => name === page) ?? chapters?.[0]);
+  // If the guide cannot be loaded, only the API is left.
+  const isApi = call !== undefined || page === 'start' || Boolean(manual.fault && !manual.data);
+  const chapter = chapterAt(page, chapters);
   const title = call?.summary ?? chapter?.title;
   // Until the guide has loaded, it is unknown whether the URL names one of its pages.
-  const isKnown = call ?? chapters ?? chaptersError;
+  const isKnown = isApi || manual.data !== null;
   // A phone has room for either the table of contents or the chosen page.
   const isChosen = page !== 'start' && page !== 'guide';
+  useScrollPosition(Boolean(data && isKnown) && !needsSignIn.value);
   useShortcuts([
     { key: '?', description: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },
   ]);
@@ -58,13 +63,19 @@ export function Reference(): JSX.Element {
     <div class="frame">
       <Header
         isApi={isApi}
-        hasTenantField={hostTenant === null && !chapter && !call?.tags.includes('admin')}
+        hasTenantField={hostTenant === null && isApi && !call?.tags.includes('admin')}
       />
       {needsSignIn.value ? (
         <SignIn tenant={tenant} />
       ) : data && isKnown ? (
         <div class={isChosen ? 'ref-split has-page' : 'ref-split'}>
-          <Sidebar groups={data.groups} chapters={chapters ?? []} call={call} chapter={chapter} />
+          <Sidebar
+            groups={data.groups}
+            chapters={chapters}
+            call={call}
+            chapter={chapter}
+            isApi={isApi}
+          />
           {call ? (
             <CallPage
               key={call.operationId}
@@ -72,14 +83,10 @@ export function Reference(): JSX.Element {
               tenant={tenant ?? defaultTenant}
               problems={data.problems}
             />
-          ) : chapter ? (
-            <ChapterPage
-              key={chapter.name}
-              chapter={chapter}
-              next={chapters?.[chapters.indexOf(chapter) + 1]}
-            />
-          ) : (
+          ) : isApi ? (
             <Start description={data} />
+          ) : (
+            <GuidePage chapters={chapters} chapter={chapter} />
           )}
         </div>
       ) : (
@@ -88,6 +95,31 @@ export function Reference(): JSX.Element {
       <Confirm />
       {isHelpOpen.value && <Help />}
     </div>
+  );
+}
+
+interface GuidePageProps {
+  readonly chapters: readonly Chapter[];
+  readonly chapter: Chapter | undefined;
+}
+
+function GuidePage({ chapters, chapter }: GuidePageProps): JSX.Element {
+  if (chapter)
+    return (
+      <ChapterPage
+        key={chapter.name}
+        chapter={chapter}
+        next={chapters[chapters.indexOf(chapter) + 1]}
+      />
+    );
+  return (
+    <main class="page">
+      <h1>Page not found</h1>
+      <p class="lead">
+        The manual has no page at this address. Search for its topic, or open the{' '}
+        <a href={hrefOf(routeTo('guide'))}>guide</a>.
+      </p>
+    </main>
   );
 }
 

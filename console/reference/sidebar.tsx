@@ -1,10 +1,11 @@
 /** The sidebar, which lists the operations or chapters and searches both. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import { searchShortcut, useShortcuts } from '../core/keyboard.ts';
 import { hrefOf, type Route, route } from '../core/route.ts';
-import { type Chapter, type Section, searchChapters } from './book.ts';
+import type { Chapter, Section } from './book.ts';
 import { type Call, type Description, searchCalls } from './document.ts';
+import { searchOf } from './search.ts';
 import { Method } from './text.tsx';
 
 interface SidebarProps {
@@ -13,6 +14,8 @@ interface SidebarProps {
   /** The current operation or chapter. */
   readonly call: Call | undefined;
   readonly chapter: Chapter | undefined;
+  /** Whether the API's tab is open. The open tab's search results come first. */
+  readonly isApi: boolean;
 }
 
 export const routeTo = (page: string, path = ''): Route => ({
@@ -22,15 +25,32 @@ export const routeTo = (page: string, path = ''): Route => ({
   options: {},
 });
 
-export function Sidebar({ groups, chapters, call, chapter }: SidebarProps): JSX.Element {
+export function Sidebar({ groups, chapters, call, chapter, isApi }: SidebarProps): JSX.Element {
   const [text, setText] = useState('');
+  // A phone hides the results once the reader has chosen one.
+  const [hasChosen, setChosen] = useState(false);
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   const isSearching = words.length > 0;
-  const calls = isSearching ? searchCalls(groups, words) : chapter ? [] : groups;
-  const hits = isSearching ? searchChapters(chapters, words) : [];
+  const calls = isSearching ? searchCalls(groups, words) : isApi ? groups : [];
+  // Indexing takes a moment, so it waits for a search.
+  const search = useMemo(() => isSearching && searchOf(chapters), [chapters, isSearching]);
+  const hits = search ? search(text) : [];
+  const operations = calls.map(({ name, calls }) => (
+    <Group key={name} name={name}>
+      {calls.map((entry) => (
+        <Item key={entry.operationId} to={routeTo(entry.operationId)} isHere={entry === call}>
+          <Method>{entry.method}</Method> <span>{entry.summary.replaceAll('`', '')}</span>
+        </Item>
+      ))}
+    </Group>
+  ));
   useShortcuts([searchShortcut]);
   return (
-    <nav class={isSearching ? 'ref-side is-searching' : 'ref-side'} aria-label="Contents">
+    <nav
+      class={isSearching && !hasChosen ? 'ref-side is-searching' : 'ref-side'}
+      aria-label="Contents"
+      onClickCapture={({ target }) => setChosen((target as Element).closest('a') !== null)}
+    >
       <search>
         <form
           onSubmit={(event) => {
@@ -46,20 +66,15 @@ export function Sidebar({ groups, chapters, call, chapter }: SidebarProps): JSX.
             autocomplete="off"
             spellcheck={false}
             value={text}
-            onInput={(event) => setText(event.currentTarget.value)}
+            onInput={(event) => {
+              setText(event.currentTarget.value);
+              setChosen(false);
+            }}
           />
         </form>
       </search>
       {isSearching && calls.length + hits.length === 0 && <p class="hint">No results.</p>}
-      {calls.map(({ name, calls }) => (
-        <Group key={name} name={name}>
-          {calls.map((entry) => (
-            <Item key={entry.operationId} to={routeTo(entry.operationId)} isHere={entry === call}>
-              <Method>{entry.method}</Method> <span>{entry.summary.replaceAll('`', '')}</span>
-            </Item>
-          ))}
-        </Group>
-      ))}
+      {isApi && operations}
       {hits.length > 0 && (
         <Group name="Guide">
           {hits.map(({ chapter, section }) => (
@@ -71,8 +86,9 @@ export function Sidebar({ groups, chapters, call, chapter }: SidebarProps): JSX.
           ))}
         </Group>
       )}
+      {!isApi && operations}
       {!isSearching &&
-        chapter &&
+        !isApi &&
         [...Map.groupBy(chapters, ({ group }) => group)].map(([name, pages]) => (
           <Group key={name} name={name}>
             {pages.flatMap((entry) => [

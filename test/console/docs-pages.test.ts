@@ -2,7 +2,8 @@
 import { globSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
-import { chaptersOf, searchChapters } from '../../console/reference/book.ts';
+import { chaptersOf } from '../../console/reference/book.ts';
+import { searchOf } from '../../console/reference/search.ts';
 import { listedPages, readDocsPages } from '../../scripts/docs-pages.ts';
 
 const pages = readDocsPages();
@@ -22,9 +23,30 @@ test('served pages link to each other by name, without directories', () => {
   expect(others.filter((target) => names.includes(basename(target)))).toEqual([]);
 });
 
+const chapters = chaptersOf(pages);
+const search = searchOf(chapters);
+const first = (query: string) => search(query)[0]?.section.title;
+
+test('no two sections of a page have the same anchor', () => {
+  const anchors = chapters.flatMap(({ name, sections }) =>
+    sections.map(({ id }) => `${name}#${id}`),
+  );
+  expect(anchors).toEqual([...new Set(anchors)]);
+  expect(anchors).toContain('client-reference#procedure-1');
+});
+
+test.each(['take a lock', 'how do I take a lock?', 'take a loc'])(
+  'a search for "%s" finds its section first',
+  (query) => {
+    expect(first(query)).toBe('Take a lock');
+  },
+);
+
+test('a search for a maximum finds the limits', () => {
+  expect(first('max transaction size')).toBe('Limits');
+});
+
 test('a search for a common task finds its recipe first', () => {
-  const chapters = chaptersOf(pages);
-  const first = (query: string) => searchChapters(chapters, query.split(' '))[0]?.section.title;
   expect(['session', 'cron', 'rate limit', 'redis'].map(first)).toEqual([
     'Keep a session',
     'Run a cron job once',

@@ -3,7 +3,7 @@
  * The API reference at /docs/ in a browser, for a deployment that requires a token and has no
  * console.
  */
-import type { Browser } from 'playwright-core';
+import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { OpenApi } from '../../src/router/openapi/document.ts';
 import {
@@ -67,24 +67,43 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     expect(await kept.text()).toBe('from the reference');
   });
 
-  it.each([
-    ['proxies/', 'Proxies and changing tokens'],
-    ['measurements/counters', 'Counters'],
-    ['own-worker/build-with-vite', 'Build with Vite'],
-    ['deploy/deploy', 'Deploy Quorate by itself'],
-  ])('leads the released link %s to its section', async (link, name) => {
-    await withPage(browser, `${server.url}/docs/#/${link}`, async (page) => {
-      const heading = page.getByRole('heading', { name, exact: true });
-      const distance = async () => Math.abs((await heading.boundingBox())?.y ?? Infinity);
-      await expect.poll(distance).toBeLessThan(page.viewportSize()?.height ?? 0);
+  it('reports an unknown address', async () => {
+    await withPage(browser, `${server.url}/docs/#/no-such-page/`, async (page) => {
+      await page.getByRole('heading', { level: 1, name: 'Page not found' }).waitFor();
     });
   });
 
-  it('shows the first page for a link to an unknown page', async () => {
-    await withPage(browser, `${server.url}/docs/#/no-such-page/`, async (page) => {
-      await page.getByRole('heading', { level: 1 }).getByText('Create a project').waitFor();
-    });
-  });
+  it.each([390, 1280])(
+    'opens a link at its target, and Back at the last position (%i px)',
+    async (width) => {
+      const use = async (page: Page) => {
+        const topOf = async (target: Locator) => (await target.boundingBox())?.y ?? Number.NaN;
+        const expectNearTop = (target: Locator) =>
+          expect.poll(async () => Math.abs((await topOf(target)) - 150)).toBeLessThan(150);
+        await page.getByText('(examples/customers/page.js)').waitFor();
+        const next = page.getByRole('main').getByRole('link', { name: 'customer recipes' });
+        await next.scrollIntoViewIfNeeded();
+        await page.evaluate('new Promise(requestAnimationFrame)');
+        const before = await topOf(next);
+        await next.click();
+        await expectNearTop(page.getByRole('heading', { level: 1 }));
+        await page.goBack();
+        await expect.poll(() => topOf(next)).toBe(before);
+
+        const results = page.getByRole('navigation', { name: 'Contents' });
+        await page.getByRole('searchbox').fill('lock');
+        await expect.poll(() => results.getByRole('heading').first().textContent()).toBe('Guide');
+        await results.getByRole('link', { name: /^POST/ }).first().click();
+        await expectNearTop(page.getByRole('heading', { level: 1 }));
+        await page.getByRole('searchbox').fill('how do I take a lock?');
+        await results.getByRole('link', { name: /^Take a lock/ }).click();
+        await expectNearTop(page.getByRole('heading', { name: 'Take a lock' }));
+      };
+      await withPage(browser, `${server.url}/docs/#/customers/`, use, {
+        viewport: { width, height: 800 },
+      });
+    },
+  );
 
   it.each(['deploy', 'concepts'])('ends %s with one link to a next page', async (name) => {
     await withPage(browser, `${server.url}/docs/#/${name}/`, async (page) => {
