@@ -36,6 +36,8 @@ function render() {
     if (customer) followBalance(customer, watching.signal);
   }
   const key = unsettledKey();
+  // "Try again" must not stay beside a payment that another attempt has settled.
+  if (!key && !$('unsettled').hidden) say('');
   $('pay').elements.fields.disabled = Boolean(key);
   $('unsettled').hidden = !key;
   $('unsettled-amount').textContent = key ? localStorage.getItem(key) : '';

@@ -95,6 +95,14 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       await shows(page, 'you have 40 credits');
     }));
 
+  it('stops asking for a retry once another tab has settled the payment', () =>
+    withCustomer(async (page) => {
+      await payAndLoseResponse(page, 30);
+      await click(await openTab(page), 'Retry');
+      await shows(page, 'Paid 30 credits.');
+      expect(await page.getByRole('alert').textContent()).toBe('');
+    }));
+
   it("gives the next person neither the previous customer's account nor their payment", () =>
     withCustomer(async (page) => {
       await payAndLoseResponse(page, 30);
