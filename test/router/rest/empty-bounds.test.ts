@@ -29,6 +29,9 @@ test.each([
   ['POST', 'txn', { then: [{ type: 'delete', start: '', encoding: 'base64' }] }],
   ['POST', 'revert', { at: 1, prefix: '' }],
   ['POST', 'revert', { at: 1, start: '' }],
+  // Base64 ignores line breaks, and some encoders end even an empty output with one.
+  ['POST', 'txn', { then: [{ type: 'delete', prefix: '\n', encoding: 'base64' }] }],
+  ['POST', 'revert', { at: 1, start: '\r\n', encoding: 'base64' }],
 ])('%s %s %j is refused', async (method, path, body) => {
   expect(await call(method, path, body)).toMatchObject({
     status: 400,

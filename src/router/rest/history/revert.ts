@@ -24,7 +24,7 @@ import { Refusal } from '../../routing/problems.ts';
 import { requestObject } from '../../routing/request-object.ts';
 import { refuseEmptyBounds } from '../keys/interval.ts';
 import { keyText } from '../keys/item.ts';
-import { keysOf } from '../keys/txn.ts';
+import { boundsIn, keysOf } from '../keys/txn.ts';
 import { encoding, key, range, revision } from '../keys/txn-schema.ts';
 import {
   prefixesChangedSince,
@@ -55,7 +55,7 @@ export async function revert(
   body: v.InferOutput<typeof revertBody>,
 ): Promise<Response> {
   const at = requirePointInTime(body.at);
-  if (!body.dry_run) refuseEmptyBounds(body);
+  if (!body.dry_run) refuseEmptyBounds(boundsIn(body));
   const keys = keysOf(body);
   const target = await sourceRevisionOf(call, at);
   const value = {

@@ -12,7 +12,7 @@ export interface Interval {
 }
 
 /** A field is null if the query omits it. */
-interface NamedRange {
+export interface NamedRange {
   readonly prefix: Uint8Array | null;
   readonly start: Uint8Array | null;
   readonly end: Uint8Array | null;
@@ -21,10 +21,7 @@ interface NamedRange {
 const zero = new Uint8Array(1);
 
 /** For a delete or a revert, in which an unset variable must not select every key. */
-export function refuseEmptyBounds(range: {
-  readonly prefix?: string | Uint8Array | null | undefined;
-  readonly start?: string | Uint8Array | null | undefined;
-}): void {
+export function refuseEmptyBounds(range: NamedRange): void {
   for (const name of ['prefix', 'start'] as const)
     if (range[name]?.length === 0)
       throw new Refusal(
