@@ -56,6 +56,9 @@ export async function backUp(
   address: string,
   { keep }: { readonly keep?: Rule },
 ): Promise<number> {
+  // An unset variable would put the backups into the current directory, and report success.
+  if (address.trim() === '')
+    throw new Error('the destination is empty; give a directory, or s3://bucket/prefix');
   const targetOf = targetsAt(address, process.env as DestinationVariables);
   parseKeys(backupKeys()); // Throws if the list is invalid.
   // A warning must not hold up the backups.

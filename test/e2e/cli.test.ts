@@ -228,6 +228,7 @@ describe('keys', () => {
       ['QUORATE_TENANT', del, { QUORATE_TENANT: '' }],
       ['QUORATE_URL', del, { QUORATE_URL: '' }],
       ['--id', ['tenants', 'delete', 'default', '--purge', '--id', ''], {}],
+      ['the destination', ['tenants', 'backup', ''], {}],
     ] as const)
       expect(await run([...words], '', env)).toMatchObject({
         code: 2,
@@ -638,12 +639,16 @@ describe('operators', () => {
 
 describe('login', () => {
   it('stores the server and token in a private file, and sends the token to no other server', async () => {
-    const clean = { QUORATE_URL: undefined, QUORATE_TOKEN: '' };
+    const clean = { QUORATE_URL: undefined, QUORATE_TOKEN: undefined };
     expect((await run(['login', server.url, '--token', '-'], 'wrong', clean)).code).toBe(3);
     expect((await run(['login', server.url, '--token', '-'], 'sesame\n', clean)).code).toBe(0);
     expect(statSync(login).mode & 0o777).toBe(0o600);
     await run(['put', 'kept', 'yes'], '', clean);
     expect((await run(['get', 'kept'], '', clean)).out).toBe('yes');
+    expect(await run(['del', 'kept'], '', { QUORATE_TOKEN: '' })).toMatchObject({
+      code: 2,
+      errors: expect.stringContaining('QUORATE_TOKEN is empty'),
+    });
     const other = { QUORATE_URL: server.url.replace('127.0.0.1', 'localhost'), QUORATE_TOKEN: '' };
     expect((await run(['get', 'kept'], '', other)).code).toBe(3);
     await run(['logout'], '', clean);
@@ -687,7 +692,7 @@ describe('certificates', () => {
     const plain = await run(['get', 'secret', '--server', server.url.replace('http', 'https')]);
     expect([plain.code, plain.errors]).toEqual([4, expect.stringContaining('does not use TLS')]);
     expect(await run(['get', 'secret', '--cacert', '/nowhere'], '', at)).toMatchObject({ code: 2 });
-    const none = { QUORATE_URL: undefined, QUORATE_TOKEN: '' };
+    const none = { QUORATE_URL: undefined, QUORATE_TOKEN: undefined };
     expect((await run(['login', at.QUORATE_URL, '--token', 'sesame', ...all], '', none)).code).toBe(
       0,
     );
