@@ -100,7 +100,8 @@ export function Frame(): JSX.Element {
             </nav>
           )}
           <span class="gap" />
-          <Connection />
+          {/* A watch that a revoked token has ended looks like a lost connection. */}
+          {!needsSignIn.value && <Connection />}
           {!needsSignIn.value && (
             <button
               type="button"
@@ -134,7 +135,7 @@ export function Frame(): JSX.Element {
         )}
       </header>
       {needsSignIn.value ? (
-        <SignIn tenant={tenant} />
+        <SignIn tenant={tenant} isConsole />
       ) : tenant === null ? (
         <current.View key={`${current.name} ${token.value}`} tenant="" caller={null} />
       ) : (

@@ -1,9 +1,10 @@
 /** The sign-in form, which appears when the service requires a token. */
+
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { Caller } from './core/caller.ts';
-import { defaultTenant, navigate, route } from './core/route.ts';
+import { currentView, defaultTenant, navigate, route } from './core/route.ts';
 import {
   adminBase,
   baseOf,
@@ -18,6 +19,7 @@ import {
   saveToken,
   token,
 } from './core/service.ts';
+import { useBusy } from './shared/busy.ts';
 import { focusOnMount } from './shared/focus.ts';
 import { notify } from './shared/toasts.tsx';
 
@@ -55,28 +57,43 @@ export function signOut(): void {
   location.reload();
 }
 
-export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Element {
+/** Leaves `default` for the token's own tenant or, in the console, for an operator's list of tenants. */
+async function goHome(text: string, isConsole: boolean): Promise<void> {
+  const origin = currentView();
+  const headers = { authorization: `Bearer ${cleanToken(text)}` };
+  const get = <T,>(url: string) => call<T>(url, { headers, signal: origin }).catch(() => null);
+  // A path without a tenant refers to the token's own tenant.
+  const me = await get<Caller>(`${root}/v1/me`);
+  if (me && me.tenant !== defaultTenant) return navigate({ tenant: me.tenant }, 'replace');
+  if (!isConsole || hostTenant !== null || (me && (me.who !== 'operator' || location.hash))) return;
+  // An operator token has no access to a tenant's pages. API_TOKEN goes to the list if it has tenants.
+  const listed = await get<{ items: unknown[] }>(`${adminBase}/tenants?limit=1`);
+  if (listed && (!me || listed.items.length > 0))
+    navigate({ tenant: null, page: 'tenants', path: '', options: {} }, 'replace');
+}
+
+interface SignInProps {
+  readonly tenant: string | null;
+  /** The reference shows this form too, but has none of the console's pages. */
+  readonly isConsole?: boolean;
+}
+
+export function SignIn({ tenant, isConsole = false }: SignInProps): JSX.Element {
   const [text, setText] = useState('');
   const [isPersistent, setPersistent] = useState(false);
+  const [isBusy, run] = useBusy();
   const wasRefused = token.value !== '';
+  // A link without a tenant leads to `default`, which refuses tokens that are valid elsewhere.
+  const [isChecking, setChecking] = useState(isConsole && wasRefused && tenant === defaultTenant);
+  useEffect(() => {
+    if (isChecking) void goHome(token.peek(), true).then(() => setChecking(false));
+  }, []);
   const signIn = async () => {
     linkFault.value = '';
-    if (tenant === defaultTenant) {
-      // A path without a tenant refers to the token's own tenant.
-      const headers = { authorization: `Bearer ${cleanToken(text)}` };
-      const me = await call<Caller>(`${root}/v1/me`, { headers }).catch(() => null);
-      if (me && me.tenant !== tenant) navigate({ tenant: me.tenant }, 'replace');
-      else if (hostTenant === null && (!me || (me.who === 'operator' && !location.hash))) {
-        // An operator token has no access to a tenant's pages, so it goes to the tenant list.
-        // API_TOKEN goes there if any tenants exist.
-        const request = call<{ items: unknown[] }>(`${adminBase}/tenants?limit=1`, { headers });
-        const listed = await request.catch(() => null);
-        if (listed && (!me || listed.items.length > 0))
-          navigate({ tenant: null, page: 'tenants', path: '', options: {} }, 'replace');
-      }
-    }
+    if (tenant === defaultTenant) await goHome(text, isConsole);
     saveToken(text, isPersistent);
   };
+  if (isChecking) return <p class="hint is-loading">Loading…</p>;
   return (
     <main class="page sign-in">
       {tenant === null ? (
@@ -106,7 +123,7 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
       <form
         onSubmit={(event) => {
           event.preventDefault();
-          void signIn();
+          run(signIn);
         }}
       >
         <div class="after">
@@ -119,7 +136,7 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
             onInput={(event) => setText(event.currentTarget.value)}
             ref={focusOnMount}
           />
-          <button type="submit" class="is-main" disabled={!text.trim()}>
+          <button type="submit" class="is-main" disabled={isBusy || !text.trim()}>
             Sign in
           </button>
         </div>
@@ -134,7 +151,8 @@ export function SignIn({ tenant }: { readonly tenant: string | null }): JSX.Elem
       </form>
       {(wasRefused || linkFault.value) && (
         <p class="fault" role="alert">
-          {linkFault.value || 'This token is invalid, has expired, or belongs to another tenant.'}
+          {linkFault.value ||
+            `This token is invalid, has expired, or has no access to ${tenant ?? 'the admin API'}.`}
         </p>
       )}
     </main>

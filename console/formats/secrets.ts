@@ -7,10 +7,13 @@ import { formatOf, kindInEnvelope, type Value } from './format.ts';
 export const mask = '••••••••';
 
 const word =
-  'secret|password|passwd|pwd|passphrase|token|credentials?|' +
+  'secret|password|passwd|pwd|passphrase|(?<![a-z])pass|token|credentials?|' +
   '(?:api|access|private|secret|signing|encryption|master|ssh|tls) ?key|id (?:rsa|ecdsa|ed25519)';
 const inKey = new RegExp(`(?:${word})s?\\d*(?: |$)`);
 const endsField = new RegExp(`(?:${word})$`);
+
+/** `key` alone is too common, so it counts only at the end of a name such as `STRIPE_KEY`. */
+const keyVariable = /[A-Z\d](?<!PUBLIC)_KEY$/;
 
 /** `db/adminPassword` becomes `db admin password`. */
 const wordsOf = (name: string): string =>
@@ -20,10 +23,11 @@ const wordsOf = (name: string): string =>
     .replace(/[^a-z\d]+/g, ' ');
 
 export const isSecretKey = (name: string): boolean =>
-  inKey.test(wordsOf(name)) || /\.(key|pem|p12|pfx|env)$/i.test(name);
+  inKey.test(wordsOf(name)) || keyVariable.test(name) || /\.(key|pem|p12|pfx|env)$/i.test(name);
 
 /** Only the end of a field's name counts, because `secretName` and `token_url` are not secrets. */
-export const isSecretField = (name: string): boolean => endsField.test(wordsOf(name));
+export const isSecretField = (name: string): boolean =>
+  endsField.test(wordsOf(name)) || keyVariable.test(name);
 
 const hasPrivateKey = (text: string): boolean => /-----BEGIN [A-Z ]*PRIVATE KEY/.test(text);
 
@@ -48,16 +52,27 @@ export function isWhollySecret(value: Value): boolean {
   return kindInEnvelope(bytes) === 'Secret' || isSecretText(text ?? decoder.decode(bytes));
 }
 
-const jsonToken = /("[^"\\]*(?:\\.[^"\\]*)*"?)(\s*:)?|[[\]{}]/g;
+const jsonToken = /("[^"\\]*(?:\\.[^"\\]*)*"?)(\s*:)?|[[\]{}]|-?\d[\d.eE+-]*|true|false|null/g;
 /** A line of a YAML, INI, properties or .env file, with the lines of a YAML block after it. */
 const setting =
   /^(([ \t]*)(?:- |export )?(\w[\w.-]*)[ \t]*[:=][ \t]*)([|>][+-]?(?:\r?\n\2[ \t].*)+|\S.*)/gm;
-const urlPassword = /(:\/\/[^\s:/@"]*:)[^\s/@"]+@/g;
+/** A password may contain `@` and `/`, so it ends at the URL's last `@`. A port is not a password. */
+const urlPassword = /(:\/\/[^\s:/@"[]*:)(?!\d+[/?#,;])(?:(?!:\/\/)[^\s"])+@/g;
+const parameterName = `(?:${word.replaceAll(' ', '[ _-]')})`;
+const urlParameter = new RegExp(`([?&][\\w.-]{0,64}${parameterName}=)[^\\s&"]+`, 'gi');
+/** A part of a connection string, such as `Password=x` in `Server=db;Password=x;`. */
+const connectionParameter = new RegExp(
+  `([;" ][\\w.-]{0,64}${parameterName} ?= ?)(?!true\\b|false\\b)(?:\\{[^}\\n]*\\}|'[^'\\n]*'|\\\\?"[^",}\\n][^"\\n]*"|[^;"\\r\\n]+)`,
+  'gi',
+);
 
-/** Masks secret fields and settings, and the passwords in URLs. The text may be cut off. */
+/** Masks secret fields and settings, and the passwords in URLs and connection strings. The text may be cut off. */
 export function maskText(text: string): string {
   const masked = maskSettings(/^\s*[[{]/.test(text) ? maskJson(text) : text);
-  return masked.replace(urlPassword, `$1${mask}@`);
+  return masked
+    .replace(urlPassword, `$1${mask}@`)
+    .replace(urlParameter, `$1${mask}`)
+    .replace(connectionParameter, `$1${mask}`);
 }
 
 function maskJson(text: string): string {
@@ -67,8 +82,8 @@ function maskJson(text: string): string {
   return text.replace(jsonToken, (token, quoted?: string, colon?: string) => {
     const name = lastName;
     lastName = quoted && colon ? quoted.slice(1, -1) : '';
-    if (colon || quoted === '""') return token;
-    if (quoted) return depth > 0 || isSecretField(name) ? `"${mask}"` : token;
+    if (colon || /^(""|true|false|null)$/.test(token)) return token;
+    if (quoted || /\d/.test(token)) return depth > 0 || isSecretField(name) ? `"${mask}"` : token;
     if (token === ']' || token === '}') depth = Math.max(0, depth - 1);
     else if (depth > 0 || isSecretField(name.replace(/s$/, ''))) depth++;
     return token;

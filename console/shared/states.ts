@@ -33,6 +33,7 @@ const tones = {
   'no quorum': 'bad',
   unreachable: 'bad',
 
+  'backup pending': 'neutral',
   creating: 'neutral',
   deleted: 'neutral',
   migrating: 'neutral',

@@ -167,8 +167,18 @@ test('isSecretKey matches only key names that look like secrets', () => {
     'a/authToken',
     'tls/site.key',
     'ssh/id_rsa',
+    'DB_PASS',
+    'app/STRIPE_KEY',
   ];
-  const plain = ['config/tokenizer', 'secretary', 'keys/a', 'passwordless'];
+  const plain = [
+    'config/tokenizer',
+    'secretary',
+    'keys/a',
+    'passwordless',
+    'compass',
+    'my-key',
+    'PUBLIC_KEY',
+  ];
   expect([...secret, ...plain].filter(isSecretKey)).toEqual(secret);
 });
 
@@ -178,11 +188,25 @@ test('secret fields of JSON are masked, even if the text is cut off', () => {
   );
 });
 
+test('a secret number is masked, and the value after a secret flag is not', () => {
+  expect(maskText('{"password":123456,"port":80,"a":[{"token":true},1]}')).toBe(
+    `{"password":"${mask}","port":80,"a":[{"token":true},1]}`,
+  );
+});
+
 test.each([
   '{"tokens":["hunter2"],"a":"shown"}',
   '{"credentials":{"db":{"pass":"hunter2"}},"a":"shown"}',
   '{"url":"postgres://ann:hunter2@db/shown"}',
   'redis://:hunter2@shown:6379',
+  'postgres://u:p@ss/hunter2@db/shown',
+  'jdbc:postgresql://h/db?password=hunter2&a=shown',
+  'Server=db;Password=a hunter2;Database=shown',
+  'Server=db;Pwd="a;hunter2";Database=shown',
+  'Server=db;Pwd={a;hunter2};Database=shown',
+  'host=shown password=hunter2',
+  '{"dsn":"Password=hunter2;Server=shown"}',
+  'STRIPE_KEY=hunter2\nDB_PASS=hunter2\nA=shown',
   'export DB_PASSWORD=hunter2\r\nA=shown',
   '[db]\npassword = hunter2\nhost = shown',
   'db:\n  password: |\n    hunter2\n  host: shown',

@@ -162,7 +162,13 @@ test('times on the timeline leave room for each other, and skip revisions withou
 });
 
 test('the snippets for a read-only token do not write', () => {
-  const target = { root: 'http://kv', base: 'http://kv/t/a', tenant: 'a', needsToken: true };
+  const target = {
+    root: 'http://kv',
+    base: 'http://kv/t/a',
+    tenant: 'a',
+    needsToken: true,
+    key: 'k',
+  };
   const writers = (isReadOnly: boolean) =>
     Object.values(snippetsFor({ ...target, isReadOnly })).filter((text) => /\bput\b/i.test(text));
   expect(writers(false)).toHaveLength(4);

@@ -43,6 +43,7 @@ test.each([
 });
 
 test.each([
+  ['tenant-clone', { from: 'shop', revision: 0 }, 'Cloned the current keys of tenant shop as acme'],
   ['tenant-delete', { id: 'x' }, 'Deleted tenant acme'],
   [
     'tenant-clone',

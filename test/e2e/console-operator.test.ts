@@ -164,7 +164,7 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
     });
   });
 
-  it('list leases without polling, and revoke one', async () => {
+  it('list leases, stop polling once nothing changes, and revoke one', async () => {
     await callApi('POST', '/t/shop/v1/leases', { ttl: 7_200, id: '7587883294817239041' });
     const { id } = await callApi('POST', '/t/shop/v1/leases', {
       ttl: 3_600,
@@ -173,21 +173,24 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
     for (const key of ['workers/eu-1', markup])
       await callApi('PUT', `/t/shop/v1/kv/${encodeURIComponent(key)}?lease=${id}`, 1);
     await open('t/shop/leases/', async (page) => {
+      await page.clock.install();
+      await page.reload();
       await page.getByRole('link', { name: markup }).waitFor();
       await checkPage(page, 'leases');
       await page.getByRole('searchbox').fill('EU-1');
       await page.getByText('no keys').waitFor({ state: 'detached' });
-      await page.clock.install();
+      const paused = page.getByText('Updates are paused');
+      await vi.waitUntil(() => page.clock.fastForward(31_000).then(() => paused.isVisible()), slow);
+      await page.waitForTimeout(500);
       let lists = 0;
       page.on('request', (request) => {
         if (request.url().includes('/v1/leases?')) lists++;
       });
-      await Promise.all([page.waitForResponse(/\/v1\/leases\?/), press(page, 'Refresh')]);
       await page.clock.fastForward('30:00');
       await press(page, 'Revoke');
+      expect(lists).toBe(0);
       await press(page, 'Revoke lease and delete 2 keys');
       await page.getByRole('link', { name: markup }).waitFor({ state: 'detached' });
-      expect(lists).toBe(2);
     });
     expect((await callApi('GET', '/t/shop/v1/kv?prefix=workers/')).items).toEqual([]);
   });

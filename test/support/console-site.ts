@@ -1,5 +1,5 @@
 /** One server and one browser for a file of console tests, in which each test has its own tenants. */
-import type { Browser, Page } from 'playwright-core';
+import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, beforeAll, expect } from 'vitest';
 import { connect } from '../../client/index.ts';
 import { openBrowser, withPage } from './browser.ts';
@@ -66,26 +66,27 @@ export const goTo = (page: Page, route: string) =>
   page.goto(new URL(`#/${route}`, page.url()).href);
 
 /** Lets the next matching request reach the server, and holds its response until `release` is called. */
-export async function holdResponse(page: Page, url: RegExp) {
+export async function holdResponse(page: Page, url: RegExp, body = /^/) {
+  const matches = (request: Request) =>
+    url.test(request.url()) && body.test(request.postData() ?? '');
+  let isTaken = false;
   const [held, released, delivered] = [
     Promise.withResolvers<void>(),
     Promise.withResolvers<void>(),
     Promise.withResolvers<void>(),
   ];
-  await page.route(
-    url,
-    async (route) => {
-      const response = await route.fetch();
-      held.resolve();
-      await released.promise;
-      await route.fulfill({ response });
-      delivered.resolve();
-    },
-    { times: 1 },
-  );
+  await page.route(url, async (route) => {
+    if (isTaken || !matches(route.request())) return route.fallback();
+    isTaken = true;
+    const response = await route.fetch();
+    held.resolve();
+    await released.promise;
+    await route.fulfill({ response });
+    delivered.resolve();
+  });
   return {
     // Unlike the promise, the wait for the request has a timeout.
-    held: Promise.all([page.waitForRequest(url), held.promise]),
+    held: Promise.all([page.waitForRequest(matches), held.promise]),
     /** Returns once the page has had time to react. */
     async release() {
       released.resolve();

@@ -3,11 +3,17 @@ import type { V1 } from '../../../src/common/responses/v1.ts';
 import { displayName } from '../../core/names.ts';
 import { count, size } from '../../shared/text.ts';
 
-export type AuditEvent = Pick<V1['auditEntry'], 'action' | 'subject' | 'detail'>;
+export type AuditEvent = Pick<V1['auditEntry'], 'action' | 'subject' | 'detail'> & {
+  readonly who?: string;
+};
 
-export function describeEvent({ action, subject: raw, detail }: AuditEvent): string {
+/** The author of the two entries of a sign-in (src/router/rest/access/sign-in.ts). */
+const linkAuthor = 'person:sign-in link ';
+
+export function describeEvent({ action, subject: raw, detail, who }: AuditEvent): string {
   const subject = displayName(raw);
   const field = (name: string) => displayName(String(detail[name] ?? ''));
+  const isSignIn = who?.startsWith(linkAuthor);
   switch (action) {
     case 'auth-enable':
       return 'Enabled authentication';
@@ -37,10 +43,10 @@ export function describeEvent({ action, subject: raw, detail }: AuditEvent): str
       const prefixes = (detail.prefixes ?? []) as readonly string[];
       const keys = prefixes.map((prefix) => `${displayName(prefix)}…`).join(', ') || 'all keys';
       const token = detail.name ? `${field('name')} (${subject})` : subject;
-      return `Created token ${token} with ${field('scope')} access to ${keys}`;
+      return `${isSignIn ? 'Signed in as' : 'Created token'} ${token} with ${field('scope')} access to ${keys}`;
     }
     case 'token-revoke':
-      return `Revoked token ${subject}`;
+      return `${isSignIn ? 'Used the sign-in link' : 'Revoked token'} ${subject}`;
     case 'settings-apply': {
       const quota = detail.quota_bytes
         ? `a quota of ${size(Number(detail.quota_bytes))}`
@@ -97,6 +103,8 @@ export function describeOperatorEvent(event: AuditEvent): string {
   if (verb) return `${verb} tenant ${subject}`;
   switch (action) {
     case 'tenant-clone':
+      // Revision 0 stands for the newest one.
+      if (!detail.revision) return `Cloned the current keys of tenant ${detail.from} as ${subject}`;
       return `Cloned tenant ${detail.from} at revision ${count(Number(detail.revision))} as ${subject}`;
     case 'tenant-change': {
       const changes = Object.entries(detail).filter(([name]) => name !== 'id');

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { Dialog } from '../../shared/dialog.tsx';
 import { focusOnMount } from '../../shared/focus.ts';
-import { Field, Form } from '../../shared/form.tsx';
+import { Field, Form, type Submit } from '../../shared/form.tsx';
 import { callAuth, prefixRange } from './accounts.ts';
 
 export type UserFormTarget =
@@ -21,7 +21,7 @@ interface UserFormProps {
 export function UserForm({ tenant, target, onDone, onClose }: UserFormProps): JSX.Element {
   const { kind } = target;
   const existingName = 'name' in target ? target.name : undefined;
-  const submit = async (fields: Readonly<Record<string, string>>) => {
+  const submit: Submit = async (fields, closed) => {
     const { name = existingName ?? '', password, permType, prefix = '' } = fields;
     const change = (path: string, body: object) => callAuth(tenant, path, body);
     if (kind === 'user') await change('user/add', { name, password });
@@ -30,6 +30,7 @@ export function UserForm({ tenant, target, onDone, onClose }: UserFormProps): JS
       if (existingName === undefined) await change('role/add', { name });
       await change('role/grant', { name, perm: { permType, ...prefixRange(prefix.trim()) } });
     }
+    if (!closed.aborted) onClose();
     onDone();
   };
   const titles = {

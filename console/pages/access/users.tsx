@@ -66,10 +66,7 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
           tenant={tenant}
           target={formTarget}
           onClose={() => setFormTarget(null)}
-          onDone={() => {
-            setFormTarget(null);
-            refetch();
-          }}
+          onDone={refetch}
         />
       )}
     </>

@@ -12,6 +12,7 @@ import { Form, type Submit } from '../../shared/form.tsx';
 import { count, formatTimestamp } from '../../shared/text.ts';
 import { notify } from '../../shared/toasts.tsx';
 import { NameField } from '../tenants/new-tenant.tsx';
+import { adviseIfTaken } from '../tenants/registry.ts';
 
 export type Backup = Listed & {
   [Field in 'backup' | 'taken_at' | 'revision' | 'bytes']: NonNullable<Listed[Field]>;
@@ -34,7 +35,9 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
     const { warning, detail } = await call<Partial<V1['restored'] & V1['partlyRestored']>>(url, {
       method: 'POST',
       body: { backup, replace },
-    }).finally(() => setSent(false));
+    })
+      .catch(adviseIfTaken(replace ? 'Try again.' : 'Choose an unused name.'))
+      .finally(() => setSent(false));
     const notes = [detail, warning].filter(Boolean).join('; ');
     notify({ text: notes ? `Restored ${name}: ${notes}` : `Restored ${name}.` });
     if (!closed.aborted) navigate({ page: 'tenants', path: name, options: {} });
@@ -76,7 +79,7 @@ function confirmReplacement({ tenant, taken_at: takenAt, owner }: Backup): Promi
       : `The tenant loses every change since ${formatTimestamp(Date.parse(takenAt))}.`;
   return confirmAction({
     action: "Replace the tenant's data",
-    detail: `${loss} Its history is discarded, its API tokens stop working, and its watches are canceled. You can undelete the replaced data until it is purged, after 7 days by default.`,
+    detail: `${loss} Its history is discarded, its API tokens stop working, and its watches are canceled. The replaced data stays in the Deleted list until it is purged, after 7 days by default. Undeleting it reverses this restore.`,
     tenant,
     requiresName: 'always',
   });

@@ -8,6 +8,7 @@ import { displayName } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { hrefOf, navigate, route } from '../../core/route.ts';
 import { baseOf, call } from '../../core/service.ts';
+import { Freshness, usePause } from '../../live/pause.tsx';
 import { useClock } from '../../shared/clock.ts';
 import { ConfirmButton } from '../../shared/confirm.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
@@ -20,6 +21,7 @@ import './leases.css';
 /** The API lists at most this many keys of a lease. */
 const listedKeysMax = 100;
 const shownKeysMax = 3;
+const pollMs = 5_000;
 const graceSeconds = 2;
 const refreshSeconds = { min: 5, max: 86_400 };
 
@@ -64,14 +66,19 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
   const { cursor } = route.value.options;
   const base = `${baseOf(tenant)}/v1/leases`;
   const [search, setSearch] = useState('');
+  const [state, setState] = useState('');
+  // No watch reports a new lease, so the page polls for as long as its leases keep changing.
+  const pause = usePause({ tenant, state, traffic: '', isUnsettled: false, everyMs: pollMs });
   const { data, fault, refetch } = useQuery(
     (signal) => findLeases(base, cursor, search.trim().toLowerCase(), signal),
-    [base, cursor, search],
+    [base, cursor, search, pause.everyMs],
+    pause.everyMs,
   );
+  useEffect(() => setState(data?.leases.map(({ id }) => id).join() ?? ''), [data]);
   useShortcuts([searchShortcut]);
   useClock(1_000);
-  // Polling would keep the tenant awake. By the time a lease is due, its renewal or its expiry has
-  // woken the tenant anyway.
+  // This goes on during a pause. By the time a lease is due, its renewal or its expiry has woken the
+  // tenant anyway.
   useEffect(() => {
     if (!data?.leases.length) return;
     const due = Math.min(refreshSeconds.max, ...data.leases.map(({ ttl }) => ttl + graceSeconds));
@@ -94,6 +101,7 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
     <main class="page">
       <header class="leases-head">
         <h1>Leases</h1>
+        <Freshness {...pause} atMs={data.atMs} />
         <input
           id="search"
           type="search"
@@ -106,9 +114,6 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
             if (cursor) navigate({ options: {} }, 'replace');
           }}
         />
-        <button type="button" class="framed" onClick={refetch}>
-          Refresh
-        </button>
       </header>
       <p class="lead">
         If a client stops renewing its lease, the lease expires and its keys are deleted.

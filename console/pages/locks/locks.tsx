@@ -7,7 +7,7 @@ import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { displayName, nameToBytes } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { hrefOf, navigate, route } from '../../core/route.ts';
-import { baseOf, call } from '../../core/service.ts';
+import { baseOf, call, type RequestError } from '../../core/service.ts';
 import { Ago } from '../../shared/ago.tsx';
 import { useClock } from '../../shared/clock.ts';
 import { ConfirmButton } from '../../shared/confirm.tsx';
@@ -151,7 +151,11 @@ function LockRow({ tenant, lock, fetchedMs, mayRelease }: LockRowProps): JSX.Ele
       await call(url, { method: 'DELETE', headers: { 'if-match': `"${lock.token}"` } });
       notify({ text: labels.done(displayName(name)) });
     } catch (error) {
-      notifyError(error, `Could not release ${displayName(name)}`);
+      const isLost = (error as RequestError).code === 'lock-lost';
+      const reason = isLost
+        ? 'the holder that you saw no longer holds it, so nothing was changed.'
+        : error;
+      notifyError(reason, `Could not release ${displayName(name)}`);
     }
   };
   return (

@@ -1,6 +1,8 @@
 /** How to connect to the tenant, for each kind of client. */
+
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import type { KeyRange } from '../../core/caller.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { hrefOf } from '../../core/route.ts';
 import { baseOf, root, token } from '../../core/service.ts';
@@ -11,13 +13,20 @@ import { snippetsFor } from './snippets.ts';
 
 type Client = keyof ReturnType<typeof snippetsFor>;
 
+/** Returns a key in the range, because a token may be limited to it. */
+function exampleKey(range: KeyRange = { prefix: '' }): string {
+  if (range.key_encoding) return 'greeting';
+  return 'key' in range ? range.key : `${'prefix' in range ? range.prefix : range.start}greeting`;
+}
+
 export function Connect({ tenant, caller }: PageProps): JSX.Element {
   const [client, setClient] = useState<Client>('curl');
   // Only an open deployment serves anonymous callers.
   const needsToken = caller ? caller.who !== '' : token.value !== '';
   const isReadOnly = caller?.scope === 'read';
   const canCreateTokens = caller?.scope === 'admin' || caller?.scope === 'operator';
-  const snippets = snippetsFor({ root, base: baseOf(tenant), tenant, needsToken, isReadOnly });
+  const key = exampleKey(caller?.write[0] ?? caller?.read[0]);
+  const snippets = snippetsFor({ root, base: baseOf(tenant), tenant, needsToken, isReadOnly, key });
   const copy = async () => {
     try {
       await navigator.clipboard.writeText(snippets[client]);
@@ -62,6 +71,14 @@ export function Connect({ tenant, caller }: PageProps): JSX.Element {
         </div>
         <Example>{snippets[client]}</Example>
       </div>
+      {(client === 'TypeScript' || client === 'Worker') && (
+        <p class="soft">
+          <a class="link" href="../docs/#/client/install-only-the-client">
+            Install quorate-client
+          </a>{' '}
+          first.
+        </p>
+      )}
     </section>
   );
 }

@@ -158,7 +158,8 @@ function Backup({
     <section class="card">
       <h2>Last backup</h2>
       <p class="figure">
-        {last ? `${ago(takenMs)} ago` : 'None'} {isFailing && <Badge state="backups failing" />}
+        {last ? `${ago(takenMs)} ago` : scheduled && !isFailing ? 'Pending' : 'None'}{' '}
+        {isFailing && <Badge state="backups failing" />}
       </p>
       {last && (
         <p class="soft">
@@ -168,7 +169,9 @@ function Backup({
       {last && last.revision === storage?.revision && (
         <p class="soft">No keys have changed since then.</p>
       )}
-      {scheduled && !last && <p class="soft">The first scheduled backup has not finished yet.</p>}
+      {scheduled && !last && !isFailing && (
+        <p class="soft">The next round of backups will save the current data.</p>
+      )}
       {!scheduled && (
         <p class="soft">
           No backups are scheduled.{' '}

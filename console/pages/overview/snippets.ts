@@ -8,12 +8,19 @@ export interface Target {
   readonly tenant: string;
   readonly needsToken: boolean;
   readonly isReadOnly: boolean;
+  /** A key that the token may access. */
+  readonly key: string;
 }
 
 /** The bridge's default address. It works for every deployment, including those without gRPC. */
 const bridgeAddress = '127.0.0.1:2389';
 
-export function snippetsFor({ root, base, tenant, needsToken, isReadOnly }: Target) {
+export function snippetsFor({ root, base, tenant, needsToken, isReadOnly, key }: Target) {
+  const inUrl = encodeURIComponent(key)
+    .replaceAll('%2F', '/')
+    .replace(/[!'()*]/g, (char) => `%${char.charCodeAt(0).toString(16)}`);
+  const inShell = /^[\w/.:-]+$/.test(key) ? key : `'${key.replaceAll("'", `'\\''`)}'`;
+  const inCode = `'${JSON.stringify(key).slice(1, -1).replaceAll("'", "\\'")}'`;
   const write = (line: string) => (isReadOnly ? [] : [line]);
   const header = needsToken ? ' \\\n  -H "authorization: Bearer $TOKEN"' : '';
   const options = needsToken ? ', { token: process.env.TOKEN }' : '';
@@ -27,15 +34,15 @@ export function snippetsFor({ root, base, tenant, needsToken, isReadOnly }: Targ
   ];
   return {
     curl: [
-      ...write(`curl -X PUT ${base}/v1/kv/greeting -d hello${header}`),
-      `curl ${base}/v1/kv/greeting${header}`,
+      ...write(`curl -X PUT ${base}/v1/kv/${inUrl} -d hello${header}`),
+      `curl ${base}/v1/kv/${inUrl}${header}`,
     ].join('\n'),
     TypeScript: [
       "import { connect } from 'quorate-client';",
       '',
       `const db = connect('${base}'${options});`,
-      ...write("await db.put('greeting', 'hello');"),
-      "console.log((await db.get('greeting'))?.text());",
+      ...write(`await db.put(${inCode}, 'hello');`),
+      `console.log((await db.get(${inCode}))?.text());`,
     ].join('\n'),
     Worker: [
       '// wrangler.toml: services = [{ binding = "QUORATE", service = "quorate" }]',
@@ -48,15 +55,15 @@ export function snippetsFor({ root, base, tenant, needsToken, isReadOnly }: Targ
       '  async fetch(request, env) {',
       `    const db = connect(env.QUORATE, { tenant: '${tenant}'${needsToken ? ', token: env.TOKEN' : ''} });`,
       "    const kv = kvNamespace(db); // Workers KV's interface",
-      ...write("    await kv.put('greeting', 'hello');"),
-      "    return new Response(await kv.get('greeting'));",
+      ...write(`    await kv.put(${inCode}, 'hello');`),
+      `    return new Response(await kv.get(${inCode}));`,
       '  },',
       '};',
     ].join('\n'),
     etcdctl: [
       ...bridge(' for compaction and other maintenance commands'),
-      ...write(`etcdctl --endpoints ${bridgeAddress} put greeting hello`),
-      `etcdctl --endpoints ${bridgeAddress} get greeting`,
+      ...write(`etcdctl --endpoints ${bridgeAddress} put ${inShell} hello`),
+      `etcdctl --endpoints ${bridgeAddress} get ${inShell}`,
     ].join('\n'),
     'kube-apiserver': [
       ...bridge(', because the API server compacts the history'),

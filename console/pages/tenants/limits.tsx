@@ -2,11 +2,11 @@
 
 import type { JSX } from 'preact';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
-import { adminBase, call } from '../../core/service.ts';
 import { Field, Form } from '../../shared/form.tsx';
 import { count, pluralize } from '../../shared/text.ts';
 import { notify } from '../../shared/toasts.tsx';
 import { labelsPatch, textOfLabels } from './labels.ts';
+import { patchTenant, pendingText } from './registry.ts';
 
 export const mebibyte = 1_048_576;
 export const quotaMaxMiB = 4_096;
@@ -20,7 +20,7 @@ interface LimitsProps {
 }
 
 export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): JSX.Element {
-  const { name, revision, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
+  const { name, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
   const shownQuota = quota === null ? '' : String(Number((quota / mebibyte).toFixed(1)));
   const save = async (fields: Readonly<Record<string, string>>) => {
     const wanted = {
@@ -43,9 +43,9 @@ export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): 
     const loss = `Old revisions of ${name} may be deleted permanently.`;
     const mayCompact = 'history' in patch && patch.history !== 'all';
     if (mayCompact && !(await confirm('Limit history', loss))) return;
-    const headers = { 'if-match': `"${revision}"` };
-    await call(`${adminBase}/tenants/${name}`, { method: 'PATCH', headers, body: patch });
-    notify({ text: `Saved the settings of ${name}.` });
+    const saved = await patchTenant(tenant, patch);
+    const done = `Saved the settings of ${name}. ${saved?.data.warning ?? ''}`;
+    if (saved) notify({ text: saved.isPending && !saved.data.move ? pendingText(name) : done });
     changed();
   };
   return (

@@ -9,7 +9,7 @@ import { notify } from '../../shared/toasts.tsx';
 import { labelsIn } from './labels.ts';
 import { MembersField } from './limits.tsx';
 import { type Placement, RegionFields, regionsIn } from './regions.tsx';
-import { namePattern } from './registry.ts';
+import { adviseIfTaken, namePattern } from './registry.ts';
 
 interface NewTenantProps {
   readonly hasRegions: boolean;
@@ -58,7 +58,11 @@ export function NewTenant({ hasRegions, onChanged, onClose }: NewTenantProps): J
       method: 'PUT',
       headers: { 'kv-creation-key': creationKey },
       body,
-    });
+    }).catch(
+      adviseIfTaken(
+        'Choose another name. If that tenant was created by its first request, you can adopt it instead.',
+      ),
+    );
     notify({ text: `${name} is ready. ${warning}` });
     onChanged();
     if (closed.aborted) return;

@@ -2,13 +2,13 @@
 
 import type { JSX } from 'preact';
 import type { Move, Tenant } from '../../../src/common/responses/tenant.ts';
-import { adminBase, call } from '../../core/service.ts';
 import { Ago } from '../../shared/ago.tsx';
 import { Dialog } from '../../shared/dialog.tsx';
 import { Field, Form, type Submit } from '../../shared/form.tsx';
 import { regionNames } from '../../shared/regions.ts';
 import { size } from '../../shared/text.ts';
 import { notify } from '../../shared/toasts.tsx';
+import { patchTenant } from './registry.ts';
 
 /** The part of a tenant's record that describes where it runs. */
 export type Placement = Pick<
@@ -56,17 +56,15 @@ export interface TenantDialogProps {
 
 export function ChangeRegions(props: TenantDialogProps): JSX.Element {
   const { tenant, confirm, onChanged, onClose } = props;
-  const { name, revision } = tenant;
+  const { name } = tenant;
   const save: Submit = async (fields, closed) => {
     const regions = regionsIn(fields);
     if (regions.join() === tenant.regions.join()) return onClose();
     const detail = `${name} will move to ${regions.join(', ')}. It stays available during the move.`;
     if (regions.length > 0 && !(await confirm('Move tenant', detail))) return;
-    const { move, warning = '' } = await call<Placement>(`${adminBase}/tenants/${name}`, {
-      method: 'PATCH',
-      headers: { 'if-match': `"${revision}"` },
-      body: { regions: regions.length > 0 ? regions : null },
-    });
+    const saved = await patchTenant(tenant, { regions: regions.length > 0 ? regions : null });
+    if (!saved) return onChanged();
+    const { move, warning = '' } = saved.data;
     notify({ text: `${move ? `Moving ${name}.` : `Saved the regions of ${name}.`} ${warning}` });
     if (!closed.aborted) onClose();
     onChanged();

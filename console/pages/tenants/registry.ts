@@ -1,9 +1,11 @@
 /** The tenants' registry records. Reading them wakes no tenant. */
+
 import type { Admin } from '../../../src/common/responses/admin.ts';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { defaultTenant, hrefOf } from '../../core/route.ts';
-import { adminBase, call } from '../../core/service.ts';
+import { adminBase, call, type RequestError, send } from '../../core/service.ts';
 import { type State, toneClass } from '../../shared/states.ts';
+import { notify } from '../../shared/toasts.tsx';
 
 /** `default`, or `_system` for the registry and its operator tokens. */
 export type BuiltIn = Pick<Tenant, 'name' | 'attention' | 'region_risk'>;
@@ -152,6 +154,8 @@ export function displayState({
   state,
   attention = [],
 }: Pick<Tenant, 'state' | 'attention'>): State {
+  // Every deleted tenant is `unsaved` until the next round has taken its last backup.
+  if (state === 'deleted' && attention.includes('unsaved')) return 'backup pending';
   const states = attention.map((reason): State => reasons[reason]?.[0] ?? 'degraded');
   return states.find((found) => toneClass(found) === 'tone-bad') ?? states[0] ?? state;
 }
@@ -164,13 +168,44 @@ const registryAdvice: Partial<Record<Reason, string>> = {
     'The registry is nearly full. Purge unused tenants, or create new ones in another deployment.',
 };
 
-export const advice = ({ name, attention = [], region_risk }: Partial<BuiltIn>): string[] =>
+const lastBackupAdvice =
+  'The next round of backups saves this deleted tenant once more. If this status outlasts a round, see the Backups page.';
+
+export const advice = ({ name, state, attention = [], region_risk }: Partial<Tenant>): string[] =>
   attention.map(
     (reason) =>
       (name === '_system' && registryAdvice[reason]) ||
+      (state === 'deleted' && reason === 'unsaved' && lastBackupAdvice) ||
       (reason === 'region-risk' && region_risk?.detail) ||
       (reasons[reason]?.[1] ?? reason),
   );
+
+/**
+ * Changes a tenant's settings, unless they have changed since the form was loaded. In that case, it
+ * notifies the user and returns null. Either way, the caller must reload the tenant.
+ */
+export async function patchTenant(
+  { name, revision }: Pick<Tenant, 'name' | 'revision'>,
+  body: object,
+) {
+  const headers = { 'if-match': `"${revision}"` };
+  try {
+    return await send<Tenant>(`${adminBase}/tenants/${name}`, { method: 'PATCH', headers, body });
+  } catch (error) {
+    if ((error as RequestError).code !== 'precondition-failed') throw error;
+    const text = `Nothing was saved, because someone else has changed the settings of ${name}. Check the current settings, and make your change again.`;
+    notify({ text, isError: true });
+    return null;
+  }
+}
+
+/** The API's advice about a name that is taken is meant for programs, so a form gives its own. */
+export const adviseIfTaken =
+  (advice: string) =>
+  (error: RequestError): never => {
+    if (error.code !== 'tenant-exists') throw error;
+    throw new Error(`${error.message.split(';')[0]}. ${advice}`);
+  };
 
 /** A tenant's name. An input's `pattern` uses the flag `v`, which needs the hyphen escaped. */
 export const namePattern = '^[a-z0-9]([a-z0-9\\-]{0,61}[a-z0-9])?$';

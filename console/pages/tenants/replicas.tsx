@@ -1,11 +1,11 @@
 /** Showing and changing a tenant's read replicas and local reads. */
 import type { JSX } from 'preact';
-import { adminBase, call } from '../../core/service.ts';
 import { Dialog } from '../../shared/dialog.tsx';
 import { Form, type Submit } from '../../shared/form.tsx';
 import { regionNames } from '../../shared/regions.ts';
 import { notify } from '../../shared/toasts.tsx';
 import type { Placement, TenantDialogProps } from './regions.tsx';
+import { patchTenant } from './registry.ts';
 import './replicas.css';
 
 export const localReadsText = ({ local_reads }: Placement): string =>
@@ -16,7 +16,7 @@ export function ChangeReplicas(
   props: TenantDialogProps & { readonly hasRegions: boolean },
 ): JSX.Element {
   const { tenant, hasRegions, confirm, onChanged, onClose } = props;
-  const { name, revision, replicas: before = [], local_reads: hadLocalReads = false } = tenant;
+  const { name, replicas: before = [], local_reads: hadLocalReads = false } = tenant;
   const save: Submit = async (fields, closed) => {
     const replicas = Object.keys(regionNames).filter((region) => `replica-${region}` in fields);
     const local_reads = 'local-reads' in fields;
@@ -24,11 +24,12 @@ export function ChangeReplicas(
     if (isSame && local_reads === hadLocalReads) return onClose();
     const detail = `Every write to ${name} will wait for its farthest member, and a failover will take about 4 seconds.`;
     if (local_reads && !hadLocalReads && !(await confirm('Turn on local reads', detail))) return;
-    const { warning = '' } = await call<Placement>(`${adminBase}/tenants/${name}`, {
-      method: 'PATCH',
-      headers: { 'if-match': `"${revision}"` },
-      body: { ...(!isSame && { replicas }), ...(local_reads !== hadLocalReads && { local_reads }) },
+    const saved = await patchTenant(tenant, {
+      ...(!isSame && { replicas }),
+      ...(local_reads !== hadLocalReads && { local_reads }),
     });
+    if (!saved) return onChanged();
+    const { warning = '' } = saved.data;
     notify({ text: `Saved the read settings of ${name}. ${warning}` });
     if (!closed.aborted) onClose();
     onChanged();

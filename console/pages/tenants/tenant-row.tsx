@@ -4,7 +4,7 @@ import { hrefOf, route } from '../../core/route.ts';
 import { Ago } from '../../shared/ago.tsx';
 import { Badge } from '../../shared/badge.tsx';
 import { toneClass } from '../../shared/states.ts';
-import { count, size } from '../../shared/text.ts';
+import { count, formatTimestamp, size } from '../../shared/text.ts';
 import { displayState, needsSpace } from './registry.ts';
 
 /** Deleted tenants are selected by ID, because several may have had the same name. */
@@ -28,6 +28,11 @@ export function TenantRow({ tenant, isChosen }: TenantRowProps): JSX.Element {
         >
           {name}
         </a>
+        {tenant.deleted_at && (
+          <small class="tenants-deleted soft">
+            Deleted {formatTimestamp(Date.parse(tenant.deleted_at))}, ID {tenant.id}
+          </small>
+        )}
       </td>
       <td>
         <Badge state={state} />

@@ -3,9 +3,10 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
-import { defaultTenant, hrefOf, navigate } from '../../core/route.ts';
-import { adminBase, call, send } from '../../core/service.ts';
+import { currentView, defaultTenant, hrefOf, navigate } from '../../core/route.ts';
+import { adminBase, call, type RequestError, send } from '../../core/service.ts';
 import { Badge } from '../../shared/badge.tsx';
+import { useBusy } from '../../shared/busy.ts';
 import { confirmAction } from '../../shared/confirm.tsx';
 import { useQuery } from '../../shared/query.tsx';
 import { MoveCommand } from '../../shared/region-risk.tsx';
@@ -41,6 +42,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
   const { name, id, revision, state } = tenant;
   const [dialog, setDialog] = useState<'token' | 'clone' | 'regions' | 'replicas' | null>(null);
   const [created, setCreated] = useState<CreatedSecret | null>(null);
+  const [, run] = useBusy();
   const mayWrite = scope === 'operator' || scope === 'tenants:write';
   const isDefault = name === defaultTenant;
   const mayReplace = isDefault ? scope === 'operator' : mayWrite;
@@ -50,7 +52,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       const { isPending } = await send(`${url}${path}`, { method, ...(body && { body }) });
       notify({ text: isPending ? pendingText(name) : done });
     } catch (error) {
-      notifyError(error);
+      notifyError(error, `Could not change ${name}`);
     }
     changed();
   };
@@ -82,6 +84,22 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
     )
       await attempt(`Deleted ${name}. You can undelete it from the Deleted list.`, 'DELETE');
   };
+  const undelete = async () => {
+    const origin = currentView();
+    const done = `Undeleted ${name}.`;
+    try {
+      const { isPending } = await send(`${url}/undelete`, { method: 'POST', body: { id } });
+      notify({ text: isPending ? pendingText(name) : done });
+    } catch (error) {
+      const action = 'Undelete and replace';
+      const detail = `Another tenant is now named ${name}. It will be deleted, and its API tokens will stop working. You can undelete it until its data is purged.`;
+      if ((error as RequestError).code !== 'tenant-exists' || origin.aborted)
+        notifyError(error, `Could not undelete ${name}`);
+      else if (await confirmAction({ action, detail, tenant: name, requiresName: 'always' }))
+        await attempt(done, 'POST', '/undelete', { id, replace: true });
+    }
+    changed();
+  };
   const dialogProps = { tenant, confirm, onChanged: changed, onClose: () => setDialog(null) };
   return (
     <aside class="tenants-side" aria-label={name}>
@@ -109,11 +127,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       )}
       {state === 'deleted' && mayReplace && (
         <div class="after">
-          <button
-            type="button"
-            class="is-main"
-            onClick={() => void attempt(`Undeleted ${name}.`, 'POST', '/undelete', { id })}
-          >
+          <button type="button" class="is-main" onClick={() => run(undelete)}>
             Undelete tenant
           </button>
         </div>
@@ -223,6 +237,8 @@ function TenantFacts({
   const createdMs = Date.parse(tenant.created_at);
   return (
     <p class="soft">
+      ID: <span class="mono">{id}</span>
+      <br />
       {createdMs > 0 && (
         <>
           Created: {formatTimestamp(createdMs)}

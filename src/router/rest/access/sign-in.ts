@@ -8,7 +8,7 @@
 
 import * as v from 'valibot';
 import { dateMs } from '../../../common/runtime/clock.ts';
-import { operator } from '../../../group/credentials.ts';
+import { authorCredentials } from '../../auth/author.ts';
 import { verifyToken } from '../../auth/token-keys.ts';
 import { type Call, json } from '../../routing/call.ts';
 import { isRefusal, Refusal } from '../../routing/problems.ts';
@@ -30,13 +30,16 @@ export async function signIn(
   const { tenant } = claims;
   // The call's ID may be a guess, or outdated.
   if (tenant !== call.tenant && !(await isTenantAt(call.env, call.site, tenant))) throw refused;
-  const asOperator = { ...call, tenant, credentials: operator };
-  const used = await revoke(asOperator, claims.tokenId).catch((error: unknown) => {
+  // The audit log attributes both changes to the link, and shows the address of its user.
+  const { client } = call.credentials;
+  const author = authorCredentials(`sign-in link ${claims.tokenId}`);
+  const asLink = { ...call, tenant, credentials: { ...author, ...(client && { client }) } };
+  const used = await revoke(asLink, claims.tokenId).catch((error: unknown) => {
     throw isRefusal(error, 'token-not-found') ? refused : error;
   });
   const { name, scope, prefixes, expiresMs } = used.token;
   const ttl = Math.max(1, Math.floor((Number(expiresMs) - dateMs()) / 1_000));
-  const { token, text, headers } = await issueToken(asOperator, 'quorate', {
+  const { token, text, headers } = await issueToken(asLink, 'quorate', {
     name,
     scope,
     prefixes,
