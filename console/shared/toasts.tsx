@@ -1,7 +1,7 @@
 /** A one-line notification about what has just happened, with an Undo button where possible. */
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
-import { route } from '../core/route.ts';
+import { route, view } from '../core/route.ts';
 import { recheckTenant } from '../core/service.ts';
 
 export interface Toast {
@@ -30,6 +30,12 @@ export function notify(toast: Toast | null): void {
   if (!toast || toast.isError || toast.isProgress) return;
   timer = setTimeout(() => (currentToast.value = null), toast.undo ? undoMs : shownMs);
 }
+
+// An error that names no tenant could be mistaken for one about the next view.
+view.subscribe(() => {
+  const toast = currentToast.peek();
+  if (toast?.isError && toast.tenant === undefined) notify(null);
+});
 
 export const notifyError = (error: unknown, summary = 'The request failed'): void =>
   notify({

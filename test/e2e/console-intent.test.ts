@@ -149,6 +149,24 @@ describe.skipIf(isBrowserMissing)('what the console changes', () => {
     expect(await keysOf('staging')).toEqual({ 'f/json': '{"a":2,"b":2}', 'f/later': '1' });
   });
 
+  it('does not write a staged edit to the next tenant of the same name', async () => {
+    await callApi('PUT', '/admin/tenants/reused', {});
+    await fill('reused', { plan: 'first' });
+    await open('console/#/t/reused/keys/plan', async (page) => {
+      await button(page, /^Edit/).click();
+      await valueField(page).fill('edited');
+      await button(page, 'Add to transaction').click();
+      await goTo(page, 'tenants/');
+      await callApi('POST', '/admin/tenants/reused/replace', {});
+      await fill('reused', { plan: 'second' });
+      await page.goBack();
+      await button(page, 'Review and save').click();
+      await button(page, 'Write 1 change').click();
+      await page.getByText('plan has changed since you edited it').waitFor();
+    });
+    expect(await keysOf('reused')).toEqual({ plan: 'second' });
+  });
+
   it('refuses to sync from a mistyped tenant or folder', async () => {
     await fill('synced', { 'app/a': '1' });
     await open('console/#/t/synced/keys/app/', async (page) => {

@@ -130,7 +130,10 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
       await press(page, 'Restore…');
       await page.getByLabel('Name').fill('acme');
       await page.keyboard.press('Enter');
-      await page.getByRole('alert').getByText('acme is not empty').waitFor();
+      await page
+        .getByRole('alert')
+        .getByText(/^acme .*\. Choose an unused name\.$/)
+        .waitFor();
       await checkPage(page, 'backups-restore');
       await page.getByLabel('Name').fill('shop-restored');
       await page.keyboard.press('Enter');

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { isBrowserMissing } from '../support/browser.ts';
+import { checkPage, isBrowserMissing } from '../support/browser.ts';
 import { button, confirm, goTo, holdResponse, useConsoleSite } from '../support/console-site.ts';
 
 interface Issued {
@@ -41,6 +41,7 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
       const row = page.getByRole('row', { name: /Deleted .*, ID acme/ });
       await row.getByRole('link').click();
       expect(await row.textContent()).not.toContain('failing');
+      await checkPage(page, 'deleted-tenants');
       await button(page, 'Undelete tenant').click();
       await page.getByLabel('Tenant name').fill('acme');
       await confirm(page, 'Undelete and replace');
@@ -91,6 +92,7 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
       await page.setViewportSize({ width: 360, height: 700 });
       const row = page.getByRole('button', { name: /2 keys changed/ });
       await row.getByText('by operator').waitFor();
+      await checkPage(page, 'history');
       await row.click();
       await page.getByRole('heading', { name: '2 keys changed by revision 3' }).waitFor();
       await goTo(page, 't/past/keys/f/?at=2');
@@ -160,11 +162,9 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
       await page.setViewportSize({ width: 320, height: 700 });
       await page.getByText('There are no leases').waitFor();
       expect((await page.getByRole('heading').boundingBox())?.height).toBeLessThan(40);
-      await site
-        .clientOf('leased')
-        .put('worker', '1', {
-          lease: (await callApi<Issued>('POST', '/t/leased/v1/leases', { ttl: 600 })).id,
-        });
+      await site.clientOf('leased').put('worker', '1', {
+        lease: (await callApi<Issued>('POST', '/t/leased/v1/leases', { ttl: 600 })).id,
+      });
       await page.getByRole('link', { name: 'worker' }).waitFor();
     });
   });

@@ -36,7 +36,9 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
       method: 'POST',
       body: { backup, replace },
     })
-      .catch(adviseIfTaken(replace ? 'Try again.' : 'Choose an unused name.'))
+      .catch(
+        adviseIfTaken(replace ? 'Restore the backup as a copy instead.' : 'Choose an unused name.'),
+      )
       .finally(() => setSent(false));
     const notes = [detail, warning].filter(Boolean).join('; ');
     notify({ text: notes ? `Restored ${name}: ${notes}` : `Restored ${name}.` });

@@ -1,7 +1,9 @@
 /** Under `npm start` only: takes a member away, and shows what becomes of a write. */
+
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { baseOf, call, type RequestError, root } from '../../core/service.ts';
+import { useBusy } from '../../shared/busy.ts';
 import { notifyError } from '../../shared/toasts.tsx';
 import { type Status, votesOf } from './group.ts';
 import { fetchStatus } from './status.ts';
@@ -14,13 +16,7 @@ interface TryFailureProps {
 
 export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.Element {
   const [outcome, setOutcome] = useState('');
-  const [isBusy, setBusy] = useState(false);
-  const run = async (action: () => Promise<unknown>) => {
-    setBusy(true);
-    await action();
-    setBusy(false);
-    onChange();
-  };
+  const [isBusy, run] = useBusy();
   const takeAway = (place: number) =>
     call(`${root}/dev/away/${tenant}/${place}`, { method: 'PUT' }).catch((error) =>
       notifyError(error, `Could not take member ${place} away`),
@@ -44,12 +40,17 @@ export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.E
             disabled={
               isBusy || votesOf(status).spare < 0 || /^(ready|unborn|unreachable)$/.test(health)
             }
-            onClick={() => void run(() => takeAway(place))}
+            onClick={() => run(() => takeAway(place).then(onChange))}
           >
             Take member {place} away
           </button>
         ))}
-        <button type="button" class="is-main" disabled={isBusy} onClick={() => void run(write)}>
+        <button
+          type="button"
+          class="is-main"
+          disabled={isBusy}
+          onClick={() => run(() => write().then(onChange))}
+        >
           Try a write
         </button>
         <span role="status">{outcome}</span>

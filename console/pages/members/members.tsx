@@ -77,7 +77,7 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
       const undo = leader === null ? undefined : () => void transferLeadership(leader);
       notify({ text: `Member ${to} is now the leader.`, tenant, page: 'members', undo });
     } catch (error) {
-      notifyError(error, `Could not transfer leadership to member ${to}`);
+      notifyError(error, `Could not transfer leadership to member ${to} of ${tenant}`);
     }
     refetch();
   };

@@ -38,6 +38,7 @@ export function StagedPreview({ store }: { readonly store: Store }): JSX.Element
     title: 'Pending transaction',
     done: (changes: number) => `${pluralize(changes, 'change')} saved`,
     mutations: stagedIn(store),
+    isStaged: true,
   }));
   return (
     <PlanView

@@ -89,7 +89,7 @@ export async function repairsAfterRevert(
   });
 }
 
-async function read(tenant: string, names: readonly string[], revision?: number) {
+export async function read(tenant: string, names: readonly string[], revision?: number) {
   const items = await clientOf(tenant).getMany(names.map(nameToBytes), { revision });
   return items.map((item) => item && itemIn(item.toJSON()));
 }

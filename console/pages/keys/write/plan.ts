@@ -10,10 +10,10 @@ import { clientOf, type RequestError } from '../../../core/service.ts';
 import { confirmAction, mayBeProduction } from '../../../shared/confirm.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
-import { itemOf } from '../state/wire.ts';
+import { isSameValue, itemOf } from '../state/wire.ts';
 import { largeChangeKeys, writeLabel } from './button-labels.ts';
 import { writeLarge } from './large-txn.ts';
-import { withCompanions } from './metadata.ts';
+import { read, withCompanions } from './metadata.ts';
 import { type Changes, leaseAfter, type Mutation, partsOf, smallMax, stepsOf } from './steps.ts';
 
 export interface Plan extends Changes {
@@ -23,6 +23,8 @@ export interface Plan extends Changes {
   readonly done: string | ((changes: number) => string);
   /** Whether the plan reverses the last one. */
   readonly isUndo?: boolean;
+  /** Whether the keys were read so long ago that their tenant may have been replaced since. */
+  readonly isStaged?: boolean;
   /** The folder to select afterwards. */
   readonly target?: string;
   /** Sentences for the preview, such as which keys are left out. */
@@ -50,6 +52,11 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
     return false;
   };
   try {
+    const changed = plan.isStaged && (await firstChanged(tenant, plan.mutations));
+    if (changed)
+      return fail(
+        `${displayName(changed.name)} has changed since you edited it. Nothing was written.`,
+      );
     // A plan with `seenAt` was made from a list, which includes the companions.
     const mutations = plan.seenAt ? plan.mutations : await withCompanions(tenant, plan.mutations);
     steps = stepsOf({ ...plan, mutations });
@@ -78,6 +85,16 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
   const done = typeof plan.done === 'string' ? plan.done : plan.done(inverses.length);
   notify({ text: `${done}.`, tenant, undo: isUndo ? undefined : undo });
   return true;
+}
+
+/** Compares the values, because a tenant's replacement can have other values at the same revisions. */
+async function firstChanged(tenant: string, mutations: readonly Mutation[]) {
+  const seen = mutations.flatMap(({ before }) => before ?? []);
+  const current = await read(
+    tenant,
+    seen.map(({ name }) => name),
+  );
+  return seen.find((item, index) => !current[index] || !isSameValue(item, current[index]));
 }
 
 function conflictText([first, ...others]: readonly Mutation[], written: number): string {
