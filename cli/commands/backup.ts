@@ -67,8 +67,11 @@ export async function backUp(
   const rows: Json[] = [];
   let failures = 0;
   for (const tenant of tenants) {
-    if (tenant.state === 'creating') continue;
     try {
+      if (tenant.state === 'creating')
+        throw new Error(
+          'it was not saved, because its creation or restore is unfinished; see `quorate jobs --failing`',
+        );
       const result = await backUpTenant(connection, tenant, targetOf(tenant), keep ?? null);
       if (result !== 'unchanged') rows.push(result);
     } catch (error) {

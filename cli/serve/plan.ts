@@ -102,6 +102,8 @@ const hasTls = ([first]: readonly Address[]) => first?.isSecure === true;
 export function planServer(flags: Flags, speaksGrpc: boolean): Plan {
   if (flags.dataDir === '')
     throw new Error('--data-dir is empty; give it a value, or omit the flag to use the default');
+  if (flags.dataDir === undefined && process.env.DATA_DIR === '')
+    throw new Error('DATA_DIR is empty; give it a value, or unset it to use the default');
   const named = flags.dataDir === undefined ? {} : { DATA_DIR: flags.dataDir };
   const env: NodeJS.ProcessEnv = { ...process.env, ...named, ...settingsIn({ ...flags }) };
   const given = settingsFromEnvironment(env);

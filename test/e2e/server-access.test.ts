@@ -76,3 +76,9 @@ it('a server on every address exits without a token', async () => {
   await program.waitForOutput(/API_TOKEN is empty or not set/);
   expect(program.printed()).not.toContain('listening');
 });
+
+it('a server with an empty DATA_DIR exits instead of choosing a directory', async () => {
+  const program = serve([], { PORT: '0', DATA_DIR: '' });
+  await program.waitForOutput(/DATA_DIR is empty/);
+  expect(program.printed()).not.toContain('listening');
+});

@@ -79,11 +79,8 @@ export function differences(desired: Desired, current?: Tenant): Difference[] {
 
 /** The body of the PUT request that creates the tenant. */
 export function creationOf(desired: Desired): object {
-  // An older server rejects the settings that it does not know, even if they are empty.
   return mapSettings((row) =>
-    isSet(row, desired) || (row.ifOmitted === 'reset' && !row.isOptional)
-      ? desired[row.name]
-      : undefined,
+    isSet(row, desired) || row.ifOmitted === 'reset' ? desired[row.name] : undefined,
   );
 }
 

@@ -279,8 +279,6 @@ class Drill {
     const { tenant } = this;
     const { everyMs, forMs } = this.options;
     const status = await tenant.healthyStatus();
-    // An older member fails this call. It would mistake a cut-off for a real outage.
-    for (const { place } of status.members) await tenant.act({ action: 'clock', member: place });
     const load = new Load(tenant.connection.db, { prefix: 'faults/', everyMs, untilMs: Infinity });
     const faults = new Faults(tenant, Math.min(everyMs, 200), Math.min(10_000, forMs / 12));
     const sampling = new AbortController();

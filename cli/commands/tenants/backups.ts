@@ -1,5 +1,6 @@
 /** The commands of `quorate tenants` for backups and restores. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { futureWarning, isFromFuture } from '../../../src/backup/rule.ts';
 import { ownerOf } from '../../../src/backup/saved.ts';
@@ -8,6 +9,7 @@ import type { Tenant } from '../../../src/common/responses/tenant.ts';
 import { dateMs } from '../../../src/common/runtime/clock.ts';
 import type { Rule } from '../../../src/common/settings/settings.ts';
 import { backUp, keepRule } from '../backup.ts';
+import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { print, table } from '../output.ts';
 import {
@@ -32,9 +34,23 @@ import {
 import { defineAction } from '../run.ts';
 import { noTimeout } from '../snapshot.ts';
 
-/** A new tenant has no data yet. One that stays in this state may be an adopted, recovered or restored tenant that has. */
-const isStuckInCreation = ({ state, created_at }: Tenant) =>
-  state === 'creating' && dateMs() - Date.parse(created_at) > adminTimeoutMs;
+/**
+ * A tenant in the state `creating` may be an adopted, recovered or restored one that has data, so a backup waits as long
+ * as a creation takes. Returns no tenant if it has been deleted meanwhile.
+ */
+async function afterCreation(connection: Connection, listed: Tenant): Promise<Tenant[]> {
+  let tenant = listed;
+  while (tenant.state === 'creating' && dateMs() - Date.parse(tenant.created_at) < adminTimeoutMs) {
+    await sleep(500);
+    try {
+      tenant = await requestJson<Tenant>(adminEndpoint(connection), 'GET', tenantPath(tenant.name));
+    } catch (error) {
+      if (Object(error).status === 404) return [];
+      throw error;
+    }
+  }
+  return [tenant];
+}
 
 export function defineBackup(tenants: Command): void {
   defineAction(
@@ -64,14 +80,11 @@ export function defineBackup(tenants: Command): void {
         headers,
       );
       const listed = await listLastingTenants(connection, { include: 'all' });
-      const all = listed.filter(({ name }) => flags.includeDefault || name !== defaultTenant);
-      const code = await backUp(connection, all, destination, flags);
-      const stuck = all.filter(isStuckInCreation);
-      for (const { name } of stuck)
-        console.error(
-          `${name}: it was not saved, because its creation or restore is unfinished; see \`quorate jobs --failing\``,
-        );
-      return stuck.length > 0 ? 4 : code;
+      const all: Tenant[] = [];
+      for (const tenant of listed)
+        if (flags.includeDefault || tenant.name !== defaultTenant)
+          all.push(...(await afterCreation(connection, tenant)));
+      return backUp(connection, all, destination, flags);
     },
   );
 }

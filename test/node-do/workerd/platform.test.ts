@@ -6,6 +6,7 @@ import { setDiskSpace } from '../../../src/common/cluster/disk.ts';
 import { ownBindingsName } from '../../../src/common/settings/config.ts';
 import { RaftNode } from '../../../src/index.ts';
 import type { Platform } from '../../../src/node-do/platform.ts';
+import { allowSecondInstance } from './second-instance.ts';
 
 const service = (status: number) => ({ fetch: async () => new Response(null, { status }) });
 const local = { [ownBindingsName]: 'true', SERVING_SINCE: '1' };
@@ -120,6 +121,7 @@ it.each([
   ['of the registry', RaftNode, '_system/5', server, { ...onServer, comparesClock: false }],
 ])('the platform of a member %s', (_, Member, name, variables, expected) =>
   runInDurableObject(env.RAFT_NODE.getByName(name), async (_node, state) => {
+    allowSecondInstance(state);
     const member = new Member(state, { RAFT_NODE: env.RAFT_NODE, ...variables });
     // A self-hosted member starts once it has read its note.
     const platform = await vi.waitFor(
@@ -128,3 +130,12 @@ it.each([
     expect(await servicesOf(platform)).toEqual(expected);
   }),
 );
+
+it('an object restarts instead of running a second member of a reloaded class', {
+  meta: { uncaught: ['the code has been reloaded'] },
+}, async () => {
+  const reload = runInDurableObject(env.RAFT_NODE.getByName('reloaded/1'), (_, state) => {
+    new (class extends RaftNode {})(state, env);
+  });
+  await expect(reload).rejects.toThrow('the code has been reloaded');
+});

@@ -4,6 +4,7 @@ import { configOf } from '../../../src/common/settings/config.ts';
 import { RaftNode } from '../../../src/entrypoints/member.ts';
 import type { RaftNodeEnv } from '../../../src/node-do/raft-node.ts';
 import { DiskDoor, KV, PeerDoor } from '../../../src/worker.ts';
+import { allowSecondInstance } from './second-instance.ts';
 
 class Inspected extends RaftNode {
   readonly variables = this.env;
@@ -11,9 +12,10 @@ class Inspected extends RaftNode {
 }
 
 const inspect = (variables: object, use: (member: Inspected) => void) =>
-  runInDurableObject(env.RAFT_NODE.getByName('inspected/1'), (_, state) =>
-    use(new Inspected(state, variables as RaftNodeEnv)),
-  );
+  runInDurableObject(env.RAFT_NODE.getByName('inspected/1'), (_, state) => {
+    allowSecondInstance(state);
+    use(new Inspected(state, variables as RaftNodeEnv));
+  });
 
 it('a member accepts its variables with a line ending', () =>
   inspect({ ...env, QUOTA_BYTES: '1000000\r\n' }, (member) =>

@@ -102,6 +102,15 @@ describe.each([
   });
 });
 
+test('a cursor of the changes of some keys does not continue with all keys', async () => {
+  for (const key of ['a/1', 'b', 'a/2']) await put(key);
+  const changes = (query: string) => app.request(`/v1/changes?${query}`, {}, fake.env);
+  const { next_cursor } = (await (await changes('prefix=a/&limit=1')).json()) as ListPage;
+  expect((await changes(`cursor=${next_cursor}`)).status).toBe(400);
+  const rest = await (await changes(`prefix=a/&cursor=${next_cursor}`)).text();
+  expect(rest.match(/(?<="key":")[^"]+/g)).toEqual(['a/1']);
+});
+
 test('a cursor of 0.12.0, which has no order, continues in the requested one', async () => {
   await put('a', 'b', 'c');
   const cursor = Buffer.from('key.2.3.62').toString('base64url');

@@ -2,7 +2,8 @@
  * GET /v1/changes: the history of keys, in pages, oldest or newest first. A cursor pins the
  * revision range of the first page, so paging terminates although the keys keep changing.
  *
- * A cursor is the base64url of `{asc|desc}.{from}.{to}.{revision}.{index in the revision}`.
+ * A cursor is the base64url of `{asc|desc}.{from}.{to}.{revision}.{index in the revision}`. If its request has selected
+ * keys, `from` has a leading zero, which a router of 0.12.0 reads as part of the number.
  */
 import { create } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';
@@ -41,13 +42,14 @@ const limitMax = 1_000;
 
 interface ChangesCursor {
   readonly order: 'asc' | 'desc';
+  readonly isNamed: boolean;
   readonly from: number;
   readonly to: number;
   readonly revision: number;
   readonly sub: number;
 }
 
-const cursorPattern = /^(asc|desc)\.(\d{1,16})\.(\d{1,16})\.(\d{1,16})\.(\d{1,6})$/;
+const cursorPattern = /^(asc|desc)\.(0?)(\d{1,16})\.(\d{1,16})\.(\d{1,16})\.(\d{1,6})$/;
 
 const cursor: Param<ChangesCursor | null> = {
   schema: base64.schema,
@@ -56,11 +58,18 @@ const cursor: Param<ChangesCursor | null> = {
 };
 
 function readCursor(text: string): ChangesCursor {
-  const [, order, ...numbers] = cursorPattern.exec(text) ?? [];
+  const [, order, mark, ...numbers] = cursorPattern.exec(text) ?? [];
   if (order === undefined)
     throw new Refusal('bad-request', 'invalid cursor; pass next_cursor from the previous page');
   const [from = 0, to = 0, revision = 0, sub = 0] = numbers.map(Number);
-  return { order: order === 'desc' ? 'desc' : 'asc', from, to, revision, sub };
+  return {
+    order: order === 'desc' ? 'desc' : 'asc',
+    isNamed: mark === '0',
+    from,
+    to,
+    revision,
+    sub,
+  };
 }
 
 export const changesQuery = {
@@ -88,7 +97,7 @@ export async function readChanges(call: Call, query: ChangesQuery): Promise<Resp
   );
   const { message, headers } = data;
   const changes = changesIn(message, query.keys_only);
-  const next = nextCursor(message, request.descending);
+  const next = nextCursor(message, request.descending, namesKeys(query));
   const linked = { ...headers, vary: 'accept', ...nextLink(call, next) };
   if (prefers(call.request, 'application/x-ndjson', 'application/json')) {
     const lines = changes.map((change) => `${JSON.stringify(change)}\n`).join('');
@@ -104,9 +113,18 @@ export async function readChanges(call: Call, query: ChangesQuery): Promise<Resp
   return json(body, linked);
 }
 
+function namesKeys({ key, key64, prefix, start, end }: ChangesQuery): boolean {
+  return [key, key64, prefix, start, end].some((given) => given !== null);
+}
+
 function requestOf(query: ChangesQuery): ReadChanges {
-  const { cursor, key, key64, prefix, start, end } = query;
-  const isNamed = [key, key64, prefix, start, end].some((given) => given !== null);
+  const { cursor } = query;
+  const isNamed = namesKeys(query);
+  if (cursor?.isNamed && !isNamed)
+    throw new Refusal(
+      'bad-request',
+      "the cursor belongs to certain keys; repeat the first page's key, prefix or range",
+    );
   const request = create(ReadChangesSchema, {
     ...(isNamed ? namedKeys(query) : withPrefix(new Uint8Array())),
     descending: orderOf(query.order, cursor?.order) !== 'asc',
@@ -133,9 +151,19 @@ function wirePointInTime(point: PointInTime) {
   return create(MomentSchema, { moment: value });
 }
 
-function nextCursor({ next, from, to }: KeyChanges, descending: boolean): string | null {
+function nextCursor(
+  { next, from, to }: KeyChanges,
+  descending: boolean,
+  isNamed: boolean,
+): string | null {
   if (!next) return null;
-  const text = [descending ? 'desc' : 'asc', from, to, next.revision, next.sub].join('.');
+  const text = [
+    descending ? 'desc' : 'asc',
+    isNamed ? `0${from}` : from,
+    to,
+    next.revision,
+    next.sub,
+  ].join('.');
   return base64Encode(new TextEncoder().encode(text), 'url');
 }
 
