@@ -111,6 +111,18 @@ for (const order of ['asc', 'desc'] as const)
     },
   );
 
+withDistantQuorum('a queue of large jobs is taken at the leader', async (tenant) => {
+  const { db } = tenant;
+  await all(14, (n) => db.put(`q/${100 + n}`, 'x'.repeat(100_000)));
+  state.chosen = async (tx) => {
+    const [next] = (await tx.list({ prefix: 'q/' }, { limit: 1 })).items;
+    if (next) tx.delete(next.key);
+    return Number(next?.key.slice(2));
+  };
+  const taken = await all(14, () => any(db) as Promise<number>);
+  expect([sorted(taken), transactionsOf(tenant), tenant.warnings]).toEqual([upTo(14, 100), [], []]);
+});
+
 withDistantQuorum('a page does not skip applied keys to reach a pending one', async (tenant) => {
   const { db } = tenant;
   await db.put('p/3', '');

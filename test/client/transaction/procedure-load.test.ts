@@ -127,6 +127,20 @@ withDistantQuorum(
   },
 );
 
+withDistantQuorum('a waiting call is not starved by the line of another key', async (tenant) => {
+  const db = tenant.client({ concurrency: 128 });
+  await all(2, (n) => db.put(`k${n}`, 0));
+  state.chosen = async (tx, n) => {
+    tx.put(`k${n}`, (await tx.get(`k${n}`))?.version ?? 0);
+    tx.put('k0', n);
+  };
+  const rush = all(40, () => any(db, 1));
+  await tenant.sleep(100);
+  expect(await timed(() => any(db, 0))).toBeLessThan(150);
+  await rush;
+  expect([await tenant.numberAt('k1'), transactionsOf(tenant)]).toEqual([40, []]);
+});
+
 withDistantQuorum(
   "calls that wait for a busy key leave permits for their client's other calls",
   async (tenant) => {

@@ -63,7 +63,10 @@ export function predictedRange(
   }
 }
 
-function writesIn({ writes }: Prediction, { key, rangeEnd }: RangeRequest): PredictedWrite[] {
+export function writesIn(
+  { writes }: Prediction,
+  { key, rangeEnd }: RangeRequest,
+): PredictedWrite[] {
   if (rangeEnd.length === 0) return [writes.get(binaryString(key)) ?? []].flat();
   const bounds = boundsOf(key, rangeEnd);
   return [...writes.values()].filter((write) => isIn(bounds, write.key));
