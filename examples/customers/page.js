@@ -13,6 +13,8 @@ const say = (text) => ($('message').textContent = text);
 const keysOf = (prefix) => Object.keys(localStorage).filter((key) => key.startsWith(prefix));
 const unsettledKey = () => keysOf(`${customer}/payment/`)[0];
 
+const suspended = 'This account is suspended.';
+
 /** The customer whom this tab shows, or null. */
 let customer;
 let watching = new AbortController();
@@ -56,10 +58,11 @@ async function followBalance(id, signal) {
   const showError = (error) => {
     if (signal.aborted) return;
     $('stale').hidden = !error;
+    if (!error && $('message').textContent === suspended) say('');
     // A watch also ends at a restore, so only the status of the next load counts.
     if (!error?.status || error.retryable) return;
     if (error.status === 401 || error.code === 'tenant-not-found') leave(id);
-    else if (error.code === 'tenant-suspended') say('This account is suspended.');
+    else if (error.code === 'tenant-suspended') say(suspended);
   };
   const onEvent = ({ type, error }) => type === 'config' && showError(error);
   try {
@@ -105,7 +108,7 @@ async function settle(key) {
 function showFailure(id, response) {
   if (id !== customer) return;
   if (response?.status === 401) leave(id);
-  else if (response?.status === 403) say('This account is suspended.');
+  else if (response?.status === 403) say(suspended);
   else say('The service did not confirm your request. Try again.');
 }
 
@@ -125,14 +128,17 @@ $('retry').onclick = () => (unsettledKey() ? settle(unsettledKey()) : render());
 /** The browser does not keep the account key, because the next person could sign in with it. */
 $('sign-up').onsubmit = async (event) => {
   event.preventDefault();
-  const { name, invitation, key } = $('sign-up').elements;
+  const { name, invitation, key, enter } = $('sign-up').elements;
   // A new key stays in the form, so that a retry finds the same account.
-  key.value ||= crypto.randomUUID();
+  key.value = key.value.trim().toLowerCase() || crypto.randomUUID();
   const body = { accountKey: key.value, name: name.value };
+  // The late response to a second click could sign the customer in again after a sign-out.
+  enter.disabled = true;
   const response = await send('POST', '/signup', body, {
     authorization: `Bearer ${invitation.value}`,
   });
   const account = response?.ok && (await response.json().catch(() => null));
+  enter.disabled = false;
   if (response?.status === 401) return say('The invitation code is wrong.');
   if (response?.status === 400) return say('The name or the account key is not valid.');
   if (!account) return showFailure(null, response);

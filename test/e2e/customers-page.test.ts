@@ -161,6 +161,33 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       await stale.waitFor({ state: 'hidden' });
     }));
 
+  it('signs in once for a double click, with a key that was pasted carelessly', () =>
+    withCustomer(async (page, accountKey) => {
+      const ann = await customerOf(page);
+      await click(page, 'Sign out');
+      const held: Route[] = [];
+      await page.route('**/signup', (route) => void held.push(route));
+      await page.getByLabel('Name').fill('Ann');
+      await page.getByLabel('Invitation code').fill('welcome');
+      await page.getByLabel('Account key').fill(` ${accountKey.toUpperCase()} `);
+      await click(page, 'Sign up', 2);
+      await expect.poll(() => held.length).toBeGreaterThan(0);
+      await held[0]?.continue();
+      await shows(page, 'Ann, you have');
+      expect([held.length, await customerOf(page)]).toEqual([1, ann]);
+    }));
+
+  it('stops calling an account suspended once it is resumed', () =>
+    withCustomer(async (page) => {
+      const tenant = `admin/tenants/${await customerOf(page)}`;
+      await operate('PATCH', tenant, { state: 'suspended' });
+      await page.reload();
+      await shows(page, 'This account is suspended.');
+      await operate('PATCH', tenant, { state: 'active' });
+      await shows(page, 'you have 100 credits');
+      expect(await page.locator('#message').textContent()).toBe('');
+    }));
+
   it('explains a wrong invitation code, a failure and an unfinished erasure', () =>
     withPage(browser, url, async (page) => {
       await page.getByLabel('Name').fill('Ann');
