@@ -102,6 +102,13 @@ export class RequestError extends Error {
 export const isRetryable = ({ status }: RequestError): boolean =>
   status === 0 || status === 429 || status >= 500;
 
+/** Returns whether a write that failed with `error` may still have been applied. */
+export function isOutcomeUnknown(error: unknown): boolean {
+  if (!(error instanceof RequestError)) return false;
+  const { outcome } = (error.data ?? {}) as { outcome?: string };
+  return outcome ? outcome === 'unknown' : error.status === 0 || error.status >= 500;
+}
+
 export interface RequestOptions {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;

@@ -35,9 +35,9 @@ const tokenize = (text: string): string[] => [
   ...(text.match(/[\p{L}\p{N}]+/gu) ?? []),
 ];
 
-/** Instructions for a task rank above the reference, which repeats their words in many short sections. */
+/** Instructions for a task rank above the reference and the benchmarks, which repeat their words in many short sections. */
 const weightOf = ({ name }: Chapter) =>
-  name === 'recipes' ? 1.5 : name === 'client-reference' ? 0.5 : 1;
+  name === 'recipes' ? 1.5 : name === 'client-reference' || name === 'benchmarks' ? 0.5 : 1;
 
 const searchOptions: SearchOptions = {
   boost: { title: 6, chapter: 2 },

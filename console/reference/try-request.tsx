@@ -3,7 +3,7 @@
  * shown until the request is sent.
  */
 import type { JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { hrefOf } from '../core/route.ts';
 import { pretty } from '../pages/keys/text/json.ts';
 import { Choice } from '../shared/choice.tsx';
@@ -29,7 +29,15 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
   const [fault, setFault] = useState('');
   const inFlight = useRef<AbortController | null>(null);
   const [isBusy, setBusy] = useState(false);
-  useEffect(() => () => inFlight.current?.abort(), []);
+  // A response belongs to the tenant that its request was sent to.
+  useLayoutEffect(() => {
+    setReply(null);
+    setFault('');
+    return () => {
+      inFlight.current?.abort();
+      inFlight.current = null;
+    };
+  }, [tenant]);
   const run = async () => {
     if (request.fault) return setFault(request.fault);
     if (call['x-destructive'] && !(await confirmRequest(call, request, tenant))) return;
@@ -39,7 +47,9 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
     setFault('');
     setReply(null);
     try {
-      await send(request, controller.signal, setReply);
+      await send(request, controller.signal, (update) => {
+        if (inFlight.current === controller) setReply(update);
+      });
     } catch (error) {
       if (!controller.signal.aborted)
         setFault(

@@ -1,6 +1,7 @@
-/** A modal dialog. Escape closes it, and so does a click outside unless its form has been edited. */
+/** A modal dialog. Escape and leaving the view close it, and so does a click outside unless its form has been edited. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
+import { currentView } from '../core/route.ts';
 
 interface DialogProps {
   readonly title: string;
@@ -14,7 +15,13 @@ export function Dialog({ title, onClose, children }: DialogProps): JSX.Element {
   // A drag that starts inside and ends outside also counts as a click on the backdrop.
   const isPressedOutside = useRef(false);
   // A layout effect opens the dialog in time to receive the next keystroke.
-  useLayoutEffect(() => ref.current?.showModal(), []);
+  useLayoutEffect(() => {
+    ref.current?.showModal();
+    const origin = currentView();
+    const close = () => ref.current?.close();
+    origin.addEventListener('abort', close);
+    return () => origin.removeEventListener('abort', close);
+  }, []);
   return (
     // biome-ignore lint/a11y/useKeyWithClickEvents: Escape closes it, as in every dialog
     <dialog

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
+import { isOutcomeUnknown } from '../core/service.ts';
 import { useBusy } from './busy.ts';
 import './form.css';
 import { notifyError } from './toasts.tsx';
@@ -34,8 +35,10 @@ export function Form({ submitLabel, onSubmit, onCancel, children }: FormProps): 
     try {
       await onSubmit(Object.fromEntries(texts), closed.signal);
     } catch (error) {
-      if (closed.signal.aborted) notifyError(error, `${submitLabel} failed`);
-      else setFault((error as Error).message);
+      const doubt = isOutcomeUnknown(error) && 'The request may or may not have succeeded';
+      const { message } = error as Error;
+      if (closed.signal.aborted) notifyError(error, doubt || `${submitLabel} failed`);
+      else setFault(doubt ? `${doubt}: ${message}` : message);
     }
   };
   return (

@@ -2,7 +2,7 @@
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { route, view } from '../core/route.ts';
-import { recheckTenant } from '../core/service.ts';
+import { isOutcomeUnknown, recheckTenant } from '../core/service.ts';
 
 export interface Toast {
   readonly text: string;
@@ -42,6 +42,15 @@ export const notifyError = (error: unknown, summary = 'The request failed'): voi
     text: `${summary}: ${error instanceof Error ? error.message : String(error)}`,
     isError: true,
   });
+
+/** `action` is a verb phrase, such as "revoke the token". */
+export const notifyWriteError = (error: unknown, action: string): void =>
+  notifyError(
+    error,
+    isOutcomeUnknown(error)
+      ? `The request to ${action} may or may not have succeeded`
+      : `Could not ${action}`,
+  );
 
 export function Toasts(): JSX.Element {
   const toast = currentToast.value;

@@ -46,6 +46,10 @@ test('a search for a maximum finds the limits', () => {
   expect(first('max transaction size')).toBe('Limits');
 });
 
+test('a search for a feature does not start with its benchmarks', () => {
+  expect(search('watch')[0]?.chapter.name).toMatch(/^(?!benchmarks)/);
+});
+
 test('a search for a common task finds its recipe first', () => {
   expect(['session', 'cron', 'rate limit', 'redis'].map(first)).toEqual([
     'Keep a session',

@@ -167,6 +167,57 @@ describe.skipIf(isBrowserMissing)('what the console changes', () => {
     expect(await keysOf('reused')).toEqual({ plan: 'second' });
   });
 
+  it('removes a staged edit that the user has undone', async () => {
+    await fill('undoing', { plan: 'saved' });
+    await open('console/#/t/undoing/keys/plan', async (page) => {
+      for (const [text, action] of [
+        ['mistake', 'Add to transaction'],
+        ['saved', 'Remove from transaction'],
+      ] as const) {
+        await button(page, /^Edit/).click();
+        await valueField(page).fill(text);
+        await button(page, action).click();
+      }
+      await button(page, /^Edit/).waitFor();
+      expect(await button(page, 'Review and save').count()).toBe(0);
+    });
+  });
+
+  it('shows the role root, and does not grant it at one keystroke', async () => {
+    await callApi('POST', '/t/roles/v3/auth/user/add', { name: 'ann', password: 'secret' });
+    await callApi('POST', '/t/roles/v3/auth/role/add', { name: 'root' });
+    await open('console/#/t/roles/access/users', async (page) => {
+      await page.getByRole('row', { name: /^root full access/ }).waitFor();
+      await page.getByLabel('Grant a role to ann').press('ArrowDown');
+      await button(page, 'Grant role root to ann').waitFor();
+      await confirm(page, 'Cancel');
+    });
+    const user = await callApi('POST', '/t/roles/v3/auth/user/get', { name: 'ann' });
+    expect(user).not.toHaveProperty('roles');
+  });
+
+  it("closes a dialog at the browser's Back", async () => {
+    await open('console/#/tenants/', async (page) => {
+      await page.getByRole('link', { name: 'default', exact: true }).click();
+      await button(page, /^New tenant/).click();
+      await page.getByRole('dialog').waitFor();
+      await page.goBack();
+      await page.getByRole('dialog').waitFor({ state: 'detached' });
+    });
+  });
+
+  it("does not show one tenant's response under another's request in the API reference", async () => {
+    await fill('queried', { greeting: 'hello' });
+    await open('docs/#/t/queried/getV1KvKey/', async (page) => {
+      const response = page.getByRole('status', { name: 'Response' });
+      await button(page, 'Send').click();
+      await response.waitFor();
+      await page.getByLabel('Tenant', { exact: true }).fill('other');
+      await page.keyboard.press('Enter');
+      await response.waitFor({ state: 'detached' });
+    });
+  });
+
   it('refuses to sync from a mistyped tenant or folder', async () => {
     await fill('synced', { 'app/a': '1' });
     await open('console/#/t/synced/keys/app/', async (page) => {

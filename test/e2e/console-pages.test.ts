@@ -191,6 +191,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       await page.getByLabel('Password').fill('secret');
       await page.keyboard.press('Enter');
       await page.getByLabel('Grant a role to ann').selectOption('editor');
+      await button(page, 'Grant role editor to ann').click();
       await page.getByRole('button', { name: 'Revoke role editor from ann' }).waitFor();
       expect(await accessibilityViolations(page)).toEqual([]);
       expect(await callApi('POST', '/t/acme/v3/auth/user/get', { name: 'ann' })).toMatchObject({

@@ -50,6 +50,23 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
     await expect.poll(() => keysOf('acme')).toEqual({ a: 'first' });
   });
 
+  it('does not report a change as failed if only its response was lost', async () => {
+    await callApi('PUT', '/admin/tenants/lost', {});
+    await open('console/#/tenants/lost', async (page) => {
+      await page.route(/admin\/tenants\/lost$/, async (route) => {
+        if (route.request().method() === 'GET') return route.fallback();
+        await route.fetch();
+        await route.abort();
+      });
+      await page.getByLabel('Requests per second').fill('500');
+      await button(page, 'Save').click();
+      await page.getByRole('alert').getByText('may or may not have succeeded').waitFor();
+      await button(page, 'Delete').click();
+      await confirm(page, 'Delete tenant');
+      await page.getByText('The request to change lost may or may not have succeeded').waitFor();
+    });
+  });
+
   it("does not mistake the user's own slow write for someone else's", async () => {
     await fill('own', { first: '1' });
     await open('console/#/t/own/keys/', async (page) => {

@@ -50,6 +50,8 @@ export async function fetchAccounts(tenant: string, signal: AbortSignal): Promis
     ),
     Promise.all(
       roles.slice(0, shownMax).map(async (role) => {
+        // etcd reports a permission without a key for `root`, which cannot be revoked.
+        if (role === 'root') return { name: role, permissions: [] };
         const { perm = [] } = await request<{ perm?: Permission[] }>('role/get', { role });
         return { name: role, permissions: perm };
       }),

@@ -14,7 +14,7 @@ import { useQuery, Waiting } from '../../shared/query.tsx';
 import { Secret } from '../../shared/secret.tsx';
 import { Table } from '../../shared/table.tsx';
 import { formatRemaining, formatTimestamp } from '../../shared/text.ts';
-import { notify, notifyError } from '../../shared/toasts.tsx';
+import { notify, notifyWriteError } from '../../shared/toasts.tsx';
 import {
   type CreatedSecret,
   NewToken,
@@ -52,7 +52,7 @@ export function Tokens({ tenant }: { readonly tenant: string | null }): JSX.Elem
       await call(`${url}/${id}`, { method: 'DELETE' });
       notify({ text: `Revoked token ${name || id}.` });
     } catch (error) {
-      notifyError(error, 'Could not revoke the token');
+      notifyWriteError(error, 'revoke the token');
     }
     refetch();
   };

@@ -5,7 +5,7 @@ import { ConfirmButton, confirmAction } from '../../shared/confirm.tsx';
 import { useQuery, Waiting } from '../../shared/query.tsx';
 import { Table } from '../../shared/table.tsx';
 import { pluralize } from '../../shared/text.ts';
-import { notifyError } from '../../shared/toasts.tsx';
+import { notifyWriteError } from '../../shared/toasts.tsx';
 import {
   callAuth,
   displayPermissionRange,
@@ -22,7 +22,9 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
   if (!data) return <Waiting fault={fault} />;
   const { isEnabled, users, roles, others } = data;
   const change = async (path: string, body: object) => {
-    await callAuth(tenant, path, body).catch((error) => notifyError(error));
+    await callAuth(tenant, path, body).catch((error) =>
+      notifyWriteError(error, 'change the users and roles'),
+    );
     refetch();
   };
   return (
@@ -87,6 +89,14 @@ function UserRow({
   setFormTarget,
 }: UserRowProps): JSX.Element {
   const others = roles.filter((role) => !grantedRoles.includes(role.name));
+  // A single arrow key changes the selection, so a selection alone must not grant anything.
+  const grant = async (select: HTMLSelectElement) => {
+    const role = select.value;
+    select.value = '';
+    const action = `Grant role ${role} to ${name}`;
+    if (await confirmAction({ action, detail: 'The change takes effect immediately.' }))
+      await change('user/grant', { user: name, role });
+  };
   return (
     <tr>
       <td>
@@ -106,9 +116,7 @@ function UserRow({
             class="access-add"
             aria-label={`Grant a role to ${name}`}
             value=""
-            onChange={({ currentTarget: { value: role } }) =>
-              void change('user/grant', { user: name, role })
-            }
+            onChange={(event) => void grant(event.currentTarget)}
           >
             <option value="">Add role</option>
             {others.map((role) => (

@@ -9,7 +9,7 @@ import { Dialog } from '../../shared/dialog.tsx';
 import { Field, Form } from '../../shared/form.tsx';
 import { useQuery } from '../../shared/query.tsx';
 import { count, formatTimestamp, pluralize } from '../../shared/text.ts';
-import { notifyError } from '../../shared/toasts.tsx';
+import { notifyWriteError } from '../../shared/toasts.tsx';
 import { type BackupStatus, BackupWarnings, restoreChanges, sentence } from './status.tsx';
 
 type Restore = Admin['restoreAll'];
@@ -43,7 +43,7 @@ export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Ele
   const dismiss = () =>
     call(url, { method: 'DELETE' }).then(
       () => restoreChanges.value++,
-      (error) => notifyError(error, 'Could not dismiss the notice'),
+      (error) => notifyWriteError(error, 'dismiss the notice'),
     );
   if (!status.started_empty) return data && <Progress restore={data} />;
   return (

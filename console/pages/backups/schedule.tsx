@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import type { Admin } from '../../../src/common/responses/admin.ts';
 import { adminBase, call } from '../../core/service.ts';
 import { clockTime } from '../../shared/text.ts';
-import { notify, notifyError } from '../../shared/toasts.tsx';
+import { notify, notifyWriteError } from '../../shared/toasts.tsx';
 import type { BackupSchedule } from './status.tsx';
 
 interface ScheduleProps {
@@ -26,7 +26,7 @@ export function Schedule({ schedule, keyId, onStarted }: ScheduleProps): JSX.Ele
         text: round === 'started' ? started : 'A round of backups is already in progress.',
       });
     } catch (error) {
-      notifyError(error, 'Could not start the backups');
+      notifyWriteError(error, 'start the backups');
     }
     onStarted?.();
   };

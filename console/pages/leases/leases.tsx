@@ -14,7 +14,7 @@ import { ConfirmButton } from '../../shared/confirm.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
 import { Table } from '../../shared/table.tsx';
 import { count, formatRemaining, pluralize } from '../../shared/text.ts';
-import { notify, notifyError } from '../../shared/toasts.tsx';
+import { notify, notifyWriteError } from '../../shared/toasts.tsx';
 import { nameIn, type WireKey } from '../keys/state/wire.ts';
 import './leases.css';
 
@@ -92,7 +92,7 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
       await call(`${base}/${id}`, { method: 'DELETE' });
       notify({ text: 'Revoked the lease.' });
     } catch (error) {
-      notifyError(error, 'Could not revoke the lease');
+      notifyWriteError(error, 'revoke the lease');
     }
     refetch();
   };

@@ -15,7 +15,7 @@ import { Curl } from '../../shared/example.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
 import { Table } from '../../shared/table.tsx';
 import { count, formatDuration, formatTimestamp } from '../../shared/text.ts';
-import { notify, notifyError } from '../../shared/toasts.tsx';
+import { notify, notifyWriteError } from '../../shared/toasts.tsx';
 import { covers } from '../keys/state/key-scope.ts';
 import { nameIn, percentEncode } from '../keys/state/wire.ts';
 import { useLockChanges } from './lock-changes.ts';
@@ -155,7 +155,7 @@ function LockRow({ tenant, lock, fetchedMs, mayRelease }: LockRowProps): JSX.Ele
       const reason = isLost
         ? 'the holder that you saw no longer holds it, so nothing was changed.'
         : error;
-      notifyError(reason, `Could not release ${displayName(name)}`);
+      notifyWriteError(reason, `release ${displayName(name)}`);
     }
   };
   return (

@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { baseOf, call, type RequestError, root } from '../../core/service.ts';
 import { useBusy } from '../../shared/busy.ts';
-import { notifyError } from '../../shared/toasts.tsx';
+import { notifyWriteError } from '../../shared/toasts.tsx';
 import { type Status, votesOf } from './group.ts';
 import { fetchStatus } from './status.ts';
 
@@ -19,7 +19,7 @@ export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.E
   const [isBusy, run] = useBusy();
   const takeAway = (place: number) =>
     call(`${root}/dev/away/${tenant}/${place}`, { method: 'PUT' }).catch((error) =>
-      notifyError(error, `Could not take member ${place} away`),
+      notifyWriteError(error, `take member ${place} away`),
     );
   const write = async () => {
     setOutcome('Writing…');

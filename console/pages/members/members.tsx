@@ -14,7 +14,7 @@ import { MoveCommand } from '../../shared/region-risk.tsx';
 import { regionName } from '../../shared/regions.ts';
 import { Table } from '../../shared/table.tsx';
 import { clockTime, count, pluralize, size } from '../../shared/text.ts';
-import { notify, notifyError } from '../../shared/toasts.tsx';
+import { notify, notifyError, notifyWriteError } from '../../shared/toasts.tsx';
 import { useRegions } from '../deployment/nodes.tsx';
 import { mayDownload } from '../keys/state/moves.ts';
 import { ChangeRegions, MoveProgress } from '../tenants/regions.tsx';
@@ -77,7 +77,7 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
       const undo = leader === null ? undefined : () => void transferLeadership(leader);
       notify({ text: `Member ${to} is now the leader.`, tenant, page: 'members', undo });
     } catch (error) {
-      notifyError(error, `Could not transfer leadership to member ${to} of ${tenant}`);
+      notifyWriteError(error, `transfer leadership to member ${to} of ${tenant}`);
     }
     refetch();
   };

@@ -13,7 +13,7 @@ import { MoveCommand } from '../../shared/region-risk.tsx';
 import { Secret } from '../../shared/secret.tsx';
 import { toneClass } from '../../shared/states.ts';
 import { count, formatTimestamp, pluralize, size } from '../../shared/text.ts';
-import { notify, notifyError } from '../../shared/toasts.tsx';
+import { notify, notifyWriteError } from '../../shared/toasts.tsx';
 import { type CreatedSecret, NewToken } from '../access/new-token.tsx';
 import { CloneTenant } from './clone-tenant.tsx';
 import { FreeSpaceOfOperator } from './free-space.tsx';
@@ -52,7 +52,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       const { isPending } = await send(`${url}${path}`, { method, ...(body && { body }) });
       notify({ text: isPending ? pendingText(name) : done });
     } catch (error) {
-      notifyError(error, `Could not change ${name}`);
+      notifyWriteError(error, `change ${name}`);
     }
     changed();
   };
@@ -94,7 +94,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       const action = 'Undelete and replace';
       const detail = `Another tenant is now named ${name}. It will be deleted, and its API tokens will stop working. You can undelete it until its data is purged.`;
       if ((error as RequestError).code !== 'tenant-exists' || origin.aborted)
-        notifyError(error, `Could not undelete ${name}`);
+        notifyWriteError(error, `undelete ${name}`);
       else if (await confirmAction({ action, detail, tenant: name, requiresName: 'always' }))
         await attempt(done, 'POST', '/undelete', { id, replace: true });
     }
@@ -249,6 +249,12 @@ function TenantFacts({
         <>
           Regions: {tenant.regions.join(', ') || 'no preference'}
           <br />
+          {tenant.member_regions && (
+            <>
+              Data stored in: {tenant.member_regions.join(', ')}
+              <br />
+            </>
+          )}
           Replicas: {tenant.replicas?.join(', ') || 'none'}
           <br />
         </>

@@ -57,16 +57,19 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
     const after = new TextEncoder().encode(value);
     return base ? { name, before: base, after } : recreation(seen, after, metadata);
   };
+  const staged = stagedChangeOf(store, name);
   const save = (base: Item | null, value = stored) =>
     run(async () => {
-      const staged = stagedChangeOf(store, name);
       const plan = { title: 'Save', done: 'Saved', mutations: [mutation(base, value)] };
       if (!(await executePlan(store.tenant, plan))) return;
       if (staged) unstage(store, [staged]);
       if (draftOf(store, name) === draft) closeEditor();
     });
-  const addToTransaction = () => {
-    stage(store, mutation(seen, stored));
+  /** The staged change of this key that the user has undone by restoring the saved value. */
+  const undone = isUnchanged && staged;
+  const updateTransaction = () => {
+    if (undone) unstage(store, [undone]);
+    else stage(store, mutation(seen, stored));
     closeEditor();
   };
   const fault =
@@ -116,8 +119,12 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
           <button type="submit" class="is-main" disabled={isSaving || isUnchanged}>
             Save <kbd>{modifierName} ↵</kbd>
           </button>
-          <button type="button" disabled={isSaving || isUnchanged} onClick={addToTransaction}>
-            Add to transaction
+          <button
+            type="button"
+            disabled={isSaving || (isUnchanged && !undone)}
+            onClick={updateTransaction}
+          >
+            {undone ? 'Remove from transaction' : 'Add to transaction'}
           </button>
           <button type="button" onClick={closeEditor}>
             {isUnchanged ? 'Close' : 'Discard'}
