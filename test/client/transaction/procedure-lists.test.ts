@@ -83,6 +83,26 @@ withDistantQuorum(
   },
 );
 
+for (const order of ['asc', 'desc'] as const)
+  withDistantQuorum(
+    `overdue keys do not double the size of a page, in the order ${order}`,
+    async (tenant) => {
+      const { db } = tenant;
+      await all(13, (n) => db.put(`q/${100 + n}`, 'x'.repeat(50_000)));
+      const held = ['q/0', 'q/100-held', 'q/101-held', 'q/110-held', 'q/111-held', 'q/2'];
+      await Promise.all(held.map((key) => db.put(key, '', { ttl: '100ms' })));
+      await tenant.sleep(85);
+      state.chosen = async (tx) => {
+        state.runs += 1;
+        tx.put('a', 1);
+        const { items } = await tx.list({ prefix: 'q/' }, { limit: 11, order });
+        return items.map(({ key }) => Number(key.slice(2)));
+      };
+      const expected = order === 'asc' ? upTo(11, 100) : upTo(11, 102).reverse();
+      expect([await any(db), state.runs, transactionsOf(tenant)]).toEqual([expected, 1, []]);
+    },
+  );
+
 withDistantQuorum('a list among many overdue keys stays at the leader', async (tenant) => {
   const { db } = tenant;
   await fill(db, 'room/', 400);

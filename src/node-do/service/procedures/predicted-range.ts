@@ -47,15 +47,21 @@ export function predictedRange(
     predicted.length > 0 && prediction.writes.has(binaryString(key));
   const isOverdue = (kv: KeyValue) => (expiryOf(kv) ?? Number.POSITIVE_INFINITY) <= timeMs;
   const deleteCount = BigInt(predicted.length - puts.length);
-  // Each predicted delete may hide one of the applied keys. If overdue keys hide more, the page is read again.
-  for (let fetched = range.limit && range.limit + deleteCount; ; fetched *= 2n) {
-    const applied = inOneTurn(machine.range({ ...range, limit: fetched, revision }, false, budget));
+  // Each predicted delete may hide one of the applied keys. If overdue keys hide more, the read continues.
+  let step = { ...range, limit: range.limit && range.limit + deleteCount, revision };
+  for (let unwritten: KeyValue[] = []; ; ) {
+    const applied = inOneTurn(machine.range(step, false, budget));
     if (!applied) return null;
-    const unwritten = applied.kvs.filter((kv) => !isWritten(kv));
+    unwritten = unwritten.concat(applied.kvs.filter((kv) => !isWritten(kv)));
     const all = [...unwritten.filter((kv) => !isOverdue(kv)), ...puts].sort(order);
     const kvs = all.slice(0, limit);
     const [last, lastApplied] = [kvs[limit - 1], applied.kvs.at(-1)];
-    if (applied.more && !(last && lastApplied && order(last, lastApplied) <= 0)) continue;
+    if (applied.more && lastApplied && !(last && order(last, lastApplied) <= 0)) {
+      const { key } = lastApplied;
+      const rest = direction < 0 ? { rangeEnd: key } : { key: Uint8Array.from([...key, 0]) };
+      step = { ...step, ...rest, limit: BigInt(Math.max(1, unwritten.filter(isOverdue).length)) };
+      continue;
+    }
     const more = applied.more || all.length > limit;
     const isCovered = (one: Pick<KeyValue, 'key'>) => !(more && last) || order(one, last) <= 0;
     const overdue = unwritten.filter((kv) => isOverdue(kv) && isCovered(kv)).map(({ key }) => key);
