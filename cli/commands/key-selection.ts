@@ -1,8 +1,8 @@
 import type { Key } from '../../client/index.ts';
 
 export interface KeySelection {
-  readonly prefix?: Key;
-  readonly all?: true;
+  readonly prefix?: Key | undefined;
+  readonly all?: true | undefined;
 }
 
 /** Returns the keys that `del` or `revert` changes. Only --all selects every key, because an empty prefix may be an unset variable. */

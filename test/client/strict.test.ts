@@ -35,8 +35,13 @@ const mistakes: [string, Call][] = [
   ['empty "once"', (db) => db.put('k', 1, { once: '' })],
   ['empty "once"', (db) => db.txn({ then: [put] }, { once: null })],
   ['option "once"', (db) => db.put('k', 1, { once: 0 })],
-  ...['if_match', 'if_none_match', 'idempotency_key', 'kv_fence'].map((name): [string, Call] => [
-    `no option "${name}"`,
+  ...Object.entries({
+    if_match: 'use ifRevision',
+    if_none_match: 'use ifRevision: 0',
+    idempotency_key: 'use once',
+    kv_fence: 'write through heldLock()',
+  }).map(([name, advice]): [string, Call] => [
+    `no option "${name}"; ${advice}`,
     (db) => db.put('k', 1, { [name]: '1' }),
   ]),
   [
