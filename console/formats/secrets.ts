@@ -8,7 +8,7 @@ export const mask = '••••••••';
 
 const word =
   'secret|password|passwd|pwd|passphrase|(?<![a-z])pass|token|credentials?|' +
-  '(?:api|access|private|secret|signing|encryption|master|ssh|tls) ?key|id (?:rsa|ecdsa|ed25519)';
+  '(?:api|access|account|private|secret|signing|encryption|master|ssh|tls) ?key|id (?:rsa|ecdsa|ed25519)';
 const inKey = new RegExp(`(?:${word})s?\\d*(?: |$)`);
 const endsField = new RegExp(`(?:${word})$`);
 

@@ -202,6 +202,7 @@ test.each([
   'postgres://u:p@ss/hunter2@db/shown',
   'jdbc:postgresql://h/db?password=hunter2&a=shown',
   'Server=db;Password=a hunter2;Database=shown',
+  'AccountName=shown;AccountKey=hunter2==;',
   'Server=db;Pwd="a;hunter2";Database=shown',
   'Server=db;Pwd={a;hunter2};Database=shown',
   'host=shown password=hunter2',
