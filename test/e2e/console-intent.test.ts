@@ -167,6 +167,22 @@ describe.skipIf(isBrowserMissing)('what the console changes', () => {
     expect(await keysOf('reused')).toEqual({ plan: 'second' });
   });
 
+  it('does not apply a confirmation to the next tenant of the same name', async () => {
+    await callApi('PUT', '/admin/tenants/passed-on', {});
+    await fill('passed-on', { 'f/a': 'first' });
+    await open('console/#/t/passed-on/keys/f/', async (page) => {
+      await button(page, 'Delete…').click();
+      await button(page, 'Delete 1 key').click();
+      await page.getByRole('dialog').waitFor();
+      await callApi('DELETE', '/admin/tenants/passed-on');
+      await callApi('PUT', '/admin/tenants/passed-on', {});
+      await fill('passed-on', { 'f/a': 'second' });
+      await confirm(page, 'Delete 1 key');
+      await page.getByText('Nothing was written').waitFor();
+    });
+    expect(await keysOf('passed-on')).toEqual({ 'f/a': 'second' });
+  });
+
   it('removes a staged edit that the user has undone', async () => {
     await fill('undoing', { plan: 'saved' });
     await open('console/#/t/undoing/keys/plan', async (page) => {

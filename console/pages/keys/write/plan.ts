@@ -23,7 +23,7 @@ export interface Plan extends Changes {
   readonly done: string | ((changes: number) => string);
   /** Whether the plan reverses the last one. */
   readonly isUndo?: boolean;
-  /** Whether the keys were read so long ago that their tenant may have been replaced since. */
+  /** Whether the user has staged the changes one by one, possibly long ago. */
   readonly isStaged?: boolean;
   /** The folder to select afterwards. */
   readonly target?: string;
@@ -32,6 +32,8 @@ export interface Plan extends Changes {
 }
 
 const namesShownMax = 5;
+/** A few values show that a tenant was replaced, and reading all of a large plan again would be slow. */
+const valuesComparedMax = 10;
 
 /**
  * Returns whether the whole plan was written. The notification offers to undo whatever was written.
@@ -52,10 +54,12 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
     return false;
   };
   try {
-    const changed = plan.isStaged && (await firstChanged(tenant, plan.mutations));
+    const changed = await firstChanged(tenant, plan);
     if (changed)
       return fail(
-        `${displayName(changed.name)} has changed since you edited it. Nothing was written.`,
+        plan.isStaged
+          ? `${displayName(changed.name)} has changed since you edited it. Nothing was written.`
+          : conflictText([], 0),
       );
     // A plan with `seenAt` was made from a list, which includes the companions.
     const mutations = plan.seenAt ? plan.mutations : await withCompanions(tenant, plan.mutations);
@@ -88,8 +92,10 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
 }
 
 /** Compares the values, because a tenant's replacement can have other values at the same revisions. */
-async function firstChanged(tenant: string, mutations: readonly Mutation[]) {
-  const seen = mutations.flatMap(({ before }) => before ?? []);
+async function firstChanged(tenant: string, { mutations, isStaged }: Plan) {
+  const existing = mutations.flatMap(({ before }) => before ?? []);
+  const seen = isStaged ? existing : existing.slice(0, valuesComparedMax);
+  if (seen.length === 0) return undefined;
   const current = await read(
     tenant,
     seen.map(({ name }) => name),
