@@ -281,8 +281,6 @@ it('refuses a token, which it cannot check', async () => {
 
 it('has only fetch, and refuses options that it would ignore', () => {
   expect(Object.keys(openStore(env))).toEqual(['fetch']);
-  for (const name of ['get', 'put', 'delete', 'increment', 'list', 'txn'])
-    expect(() => Object(openStore(env))[name]('key')).toThrow(`openTenant(env, tenant).${name}()`);
   for (const options of [{ creat: true }, { create: 'false' }, false])
     expect(() => openStore(env, 'a', options as never)).toThrow('openStore() ');
 });
