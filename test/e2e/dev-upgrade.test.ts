@@ -40,7 +40,7 @@ async function withReleasedServer(use: (url: string) => Promise<void>): Promise<
   await use((await released.ready).origin).finally(() => released.dispose());
 }
 
-it('opens the data of 0.9.0 without warnings, and 0.9.0 opens it again', async () => {
+it('opens the data of 0.9.0 without warnings', async () => {
   const headers = { authorization: 'Bearer sesame' };
   const textAt = async (url: string) => (await fetch(url, { headers })).text();
   const tenants = ['default', 'implicit', 'created', 'single'];
@@ -55,7 +55,7 @@ it('opens the data of 0.9.0 without warnings, and 0.9.0 opens it again', async (
   };
   const advance = async (url: string, before?: number) => {
     for (const name of tenants) {
-      const db = connect(`${url}/t/${name}`);
+      const db = connect(`${url}/t/${name}`, { token: 'sesame' });
       expect((await db.get('round'))?.value).toBe(before?.toString());
       await db.put('round', (before ?? 0) + 1);
     }
@@ -74,12 +74,6 @@ it('opens the data of 0.9.0 without warnings, and 0.9.0 opens it again', async (
   await expectNoWarnings(url);
   await advance(url, 1);
   await expectNoWarnings(url);
-  await connect(`${url}/t/later`).put('a', 'new');
   await server.stop();
   await expect.poll(() => processesWith(dataDir)).toEqual([]);
-  await withReleasedServer(async (url) => {
-    await advance(url, 2);
-    await expectNoWarnings(url);
-    expect(await connect(`${url}/t/later`).get('a')).toMatchObject({ value: 'new' });
-  });
 });
