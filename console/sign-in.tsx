@@ -4,6 +4,7 @@ import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Caller } from './core/caller.ts';
+import { hasUnsavedDrafts } from './core/draft-map.ts';
 import { currentView, defaultTenant, navigate, route } from './core/route.ts';
 import {
   adminBase,
@@ -20,6 +21,7 @@ import {
   token,
 } from './core/service.ts';
 import { useBusy } from './shared/busy.ts';
+import { confirmAction } from './shared/confirm.tsx';
 import { focusOnMount } from './shared/focus.ts';
 import { notify } from './shared/toasts.tsx';
 
@@ -52,7 +54,10 @@ export async function followLink(): Promise<void> {
 }
 
 /** Reloads the page, so that none of the loaded data stays in it. */
-export function signOut(): void {
+export async function signOut(): Promise<void> {
+  const action = 'Discard changes and sign out';
+  const detail = 'You have unsaved changes, which are discarded when you sign out.';
+  if (hasUnsavedDrafts() && !(await confirmAction({ action, detail, tenant: null }))) return;
   forgetToken();
   location.reload();
 }

@@ -41,7 +41,9 @@ export const cleanToken = (text: string): string => text.replace(/[^\x21-\x7e]/g
  * tab is closed, and other tabs keep their own.
  */
 export function saveToken(text: string, isPersistent: boolean): void {
-  if (isPersistent || needsSignIn.peek()) forgetToken();
+  // The token must not be empty in between, here or in another tab, because that would end the session.
+  if (isPersistent) sessionStorage.removeItem(tokenStorageKey);
+  else if (needsSignIn.peek()) localStorage.removeItem(tokenStorageKey);
   const value = cleanToken(text);
   (isPersistent ? localStorage : sessionStorage).setItem(tokenStorageKey, value);
   token.value = value;
@@ -52,6 +54,18 @@ export function forgetToken(): void {
   sessionStorage.removeItem(tokenStorageKey);
   localStorage.removeItem(tokenStorageKey);
   token.value = '';
+}
+
+/**
+ * Calls `listener` when the user signs out or another token takes over, also from another tab.
+ * Signing in with the same token continues the session.
+ */
+export function onSessionEnd(listener: () => void): void {
+  let previous = token.peek();
+  token.subscribe((current) => {
+    if (previous !== '' && current !== previous) listener();
+    previous = current;
+  });
 }
 
 // The user has signed in or out in another tab.

@@ -10,10 +10,12 @@ const word =
   'secret|password|passwd|pwd|passphrase|(?<![a-z])pass|token|credentials?|' +
   '(?:api|access|account|private|secret|signing|encryption|master|ssh|tls) ?key|id (?:rsa|ecdsa|ed25519)';
 const inKey = new RegExp(`(?:${word})s?\\d*(?: |$)`);
-const endsField = new RegExp(`(?:${word})$`);
+/** The HTTP headers count only as fields, because a key such as `authorization/policy` is no secret. */
+const endsField = new RegExp(`(?:${word}|authorization|cookie)$`);
 
-/** `key` alone is too common, so it counts only at the end of a name such as `STRIPE_KEY`. */
-const keyVariable = /[A-Z\d](?<!PUBLIC)_KEY$/;
+/** `key` alone is too common, so it counts only after another word, and not in the usual terms for identifiers. */
+const endsInKey =
+  /[a-z\d] (?<!\b(?:public|foreign|sort|partition|range|row|object|cache|idempotency|routing|topology|label) )key$/;
 
 /** `db/adminPassword` becomes `db admin password`. */
 const wordsOf = (name: string): string =>
@@ -23,11 +25,13 @@ const wordsOf = (name: string): string =>
     .replace(/[^a-z\d]+/g, ' ');
 
 export const isSecretKey = (name: string): boolean =>
-  inKey.test(wordsOf(name)) || keyVariable.test(name) || /\.(key|pem|p12|pfx|env)$/i.test(name);
+  inKey.test(wordsOf(name)) ||
+  (/_key$/i.test(name) && endsInKey.test(wordsOf(name))) ||
+  /\.(key|pem|p12|pfx|env)$/i.test(name);
 
 /** Only the end of a field's name counts, because `secretName` and `token_url` are not secrets. */
 export const isSecretField = (name: string): boolean =>
-  endsField.test(wordsOf(name)) || keyVariable.test(name);
+  endsField.test(wordsOf(name)) || endsInKey.test(wordsOf(name));
 
 const hasPrivateKey = (text: string): boolean => /-----BEGIN [A-Z ]*PRIVATE KEY/.test(text);
 
@@ -56,8 +60,16 @@ const jsonToken = /("[^"\\]*(?:\\.[^"\\]*)*"?)(\s*:)?|[[\]{}]|-?\d[\d.eE+-]*|tru
 /** A line of a YAML, INI, properties or .env file, with the lines of a YAML block after it. */
 const setting =
   /^(([ \t]*)(?:- |export )?(\w[\w.-]*)[ \t]*[:=][ \t]*)([|>][+-]?(?:\r?\n\2[ \t].*)+|\S.*)/gm;
-/** A password may contain `@` and `/`, so it ends at the URL's last `@`. A port is not a password. */
-const urlPassword = /(:\/\/[^\s:/@"[]*:)(?!\d+[/?#,;])(?:(?!:\/\/)[^\s"])+@/g;
+/** What follows a host's colon is a port in a web URL with a path, and in any URL with parameters. */
+const port = /(?<=(?:http|ws)s?:\/\/[^\s:/]*:)\d+[/?#,;]|\d+(?:[/,][^\s"@?;]*)?[?;][\w.-]+=/.source;
+/** A password may contain `@` and `/`, so it ends at the URL's last `@`. */
+const urlPassword = new RegExp(`(://[^\\s:/@"[]*:)(?!${port})(?:(?!://)[^\\s"])+@`, 'g');
+/** An address without a scheme, such as `user:password@tcp(host)/db` or `user:password@host:3306`. */
+const addressPassword =
+  /((?<![^\s"'=])[\w.-]{1,64}:)(?!\/\/)(?:(?!:\/\/)[^\s"]){1,256}@(?=[\w.-]*(?:[(/]|:\d{1,5}\b))/g;
+/** The credentials of an HTTP header, wherever it is quoted, and a bearer token under any name. */
+const headerCredentials =
+  /((?:authorization[\\"']*[:=][ \\"']*(?:basic|token)|(?:^|["':=] ?)bearer) )[^\s"'\\]+/gi;
 const parameterName = `(?:${word.replaceAll(' ', '[ _-]')})`;
 const urlParameter = new RegExp(`([?&][\\w.-]{0,64}${parameterName}=)[^\\s&"]+`, 'gi');
 /** A part of a connection string, such as `Password=x` in `Server=db;Password=x;`. */
@@ -71,6 +83,8 @@ export function maskText(text: string): string {
   const masked = maskSettings(/^\s*[[{]/.test(text) ? maskJson(text) : text);
   return masked
     .replace(urlPassword, `$1${mask}@`)
+    .replace(addressPassword, `$1${mask}@`)
+    .replace(headerCredentials, `$1${mask}`)
     .replace(urlParameter, `$1${mask}`)
     .replace(connectionParameter, `$1${mask}`);
 }

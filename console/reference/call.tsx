@@ -1,6 +1,6 @@
 /** The page of one API operation: its parameters, responses and errors. */
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { draftMap } from '../core/draft-map.ts';
 import './call.css';
 import type { Call, Description, Parameter } from './document.ts';
 import { FieldName, Fields } from './fields.tsx';
@@ -16,16 +16,11 @@ interface CallProps {
   readonly problems: Description['problems'];
 }
 
-/** Form input is kept while the page is open, even across a sign-in. */
-const drafts = new Map<string, Draft>();
+const drafts = draftMap<Draft>();
 
 export function CallPage({ call, tenant, problems }: CallProps): JSX.Element {
-  const [draft, set] = useState(() => drafts.get(call.operationId) ?? draftOf(call));
-  const change = (next: Partial<Draft>) => {
-    const changed = { ...draft, ...next };
-    drafts.set(call.operationId, changed);
-    set(changed);
-  };
+  const draft = drafts.get(call.operationId) ?? draftOf(call);
+  const change = (next: Partial<Draft>) => drafts.set(call.operationId, { ...draft, ...next });
   const { usual = [], more = [] } = Object.groupBy(parametersOf(call), (option) =>
     option.in === 'path' || option.example !== undefined ? 'usual' : 'more',
   );

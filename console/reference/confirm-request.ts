@@ -17,7 +17,7 @@ export async function confirmRequest(
   return confirmAction(
     {
       action: 'Send request',
-      detail: `${summary}. This sends a real request, which can delete data: ${request.method} ${request.url}`,
+      detail: `${summary}. This sends a real request, which can delete or overwrite data: ${request.method} ${request.url}`,
       tenant: isAdmin ? tenantNamedIn(request) : await tenantAt(chosenTenant),
       requiresName: isAdmin ? 'always' : 'in-production',
     },

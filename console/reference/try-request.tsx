@@ -5,6 +5,7 @@
 import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { hrefOf } from '../core/route.ts';
+import { token } from '../core/service.ts';
 import { pretty } from '../pages/keys/text/json.ts';
 import { Choice } from '../shared/choice.tsx';
 import { Example } from '../shared/example.tsx';
@@ -29,7 +30,7 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
   const [fault, setFault] = useState('');
   const inFlight = useRef<AbortController | null>(null);
   const [isBusy, setBusy] = useState(false);
-  // A response belongs to the tenant that its request was sent to.
+  // A response belongs to the tenant and the token of its request.
   useLayoutEffect(() => {
     setReply(null);
     setFault('');
@@ -37,7 +38,7 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
       inFlight.current?.abort();
       inFlight.current = null;
     };
-  }, [tenant]);
+  }, [tenant, token.value]);
   const run = async () => {
     if (request.fault) return setFault(request.fault);
     if (call['x-destructive'] && !(await confirmRequest(call, request, tenant))) return;

@@ -5,7 +5,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { V1 } from '../../src/common/responses/v1.ts';
 import { currentView, route, view } from '../core/route.ts';
-import { baseOf, call, needsSignIn } from '../core/service.ts';
+import { baseOf, call, needsSignIn, onSessionEnd } from '../core/service.ts';
 import { useBusy } from './busy.ts';
 import { Dialog } from './dialog.tsx';
 
@@ -27,10 +27,13 @@ interface Pending extends Confirmation {
 
 const pending = signal<Pending | null>(null);
 
-view.subscribe(() => {
+function cancelPending(): void {
   pending.peek()?.resolve(false);
   pending.value = null;
-});
+}
+
+view.subscribe(cancelPending);
+onSessionEnd(cancelPending);
 
 /**
  * A confirmation belongs to the view in which the user started the action, and leaving that view

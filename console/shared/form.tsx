@@ -21,10 +21,17 @@ interface FormProps {
   readonly submitLabel: string;
   readonly onSubmit: Submit;
   readonly onCancel?: () => void;
+  readonly cancelLabel?: string;
   readonly children: ComponentChildren;
 }
 
-export function Form({ submitLabel, onSubmit, onCancel, children }: FormProps): JSX.Element {
+export function Form({
+  submitLabel,
+  onSubmit,
+  onCancel,
+  cancelLabel = 'Cancel',
+  children,
+}: FormProps): JSX.Element {
   const [isBusy, run] = useBusy();
   const [fault, setFault] = useState('');
   const [closed] = useState(() => new AbortController());
@@ -61,7 +68,7 @@ export function Form({ submitLabel, onSubmit, onCancel, children }: FormProps): 
         </button>
         {onCancel && (
           <button type="button" onClick={onCancel}>
-            Cancel
+            {cancelLabel}
           </button>
         )}
       </div>

@@ -2,7 +2,7 @@
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { route, view } from '../core/route.ts';
-import { isOutcomeUnknown, recheckTenant } from '../core/service.ts';
+import { isOutcomeUnknown, onSessionEnd, recheckTenant } from '../core/service.ts';
 
 export interface Toast {
   readonly text: string;
@@ -30,6 +30,9 @@ export function notify(toast: Toast | null): void {
   if (!toast || toast.isError || toast.isProgress) return;
   timer = setTimeout(() => (currentToast.value = null), toast.undo ? undoMs : shownMs);
 }
+
+// A notification can name a key, and its Undo holds the old values.
+onSessionEnd(() => notify(null));
 
 // An error that names no tenant could be mistaken for one about the next view.
 view.subscribe(() => {

@@ -169,6 +169,7 @@ test('isSecretKey matches only key names that look like secrets', () => {
     'ssh/id_rsa',
     'DB_PASS',
     'app/STRIPE_KEY',
+    'app/stripe_key',
   ];
   const plain = [
     'config/tokenizer',
@@ -178,6 +179,8 @@ test('isSecretKey matches only key names that look like secrets', () => {
     'compass',
     'my-key',
     'PUBLIC_KEY',
+    'cache_key',
+    'authorization/policy',
   ];
   expect([...secret, ...plain].filter(isSecretKey)).toEqual(secret);
 });
@@ -200,6 +203,20 @@ test.each([
   '{"url":"postgres://ann:hunter2@db/shown"}',
   'redis://:hunter2@shown:6379',
   'postgres://u:p@ss/hunter2@db/shown',
+  'postgres://u:123/hunter2@db/shown',
+  'postgres://shown:5432/db?password=p@hunter2',
+  'jdbc:sqlserver://shown:1433;password=p@hunter2',
+  'u:hunter2@tcp(h)/shown',
+  'DSN=u:p@ss:hunter2@unix(/run/db.sock)/shown',
+  '{"dsn":"u:hunter2@/shown"}',
+  'u:hunter2@shown:3306',
+  '{"stripe_key":"hunter2","sort_key":"shown"}',
+  '{"stripeKey":"hunter2","key":"shown"}',
+  'stripe_key: hunter2\npublic_key: shown',
+  '{"Authorization": "Bearer hunter2","Accept":"shown"}',
+  '{"auth":"Bearer hunter2","a":"shown"}',
+  'Cookie: id=hunter2\nAccept: shown',
+  "curl -H 'Authorization: Basic hunter2' shown",
   'jdbc:postgresql://h/db?password=hunter2&a=shown',
   'Server=db;Password=a hunter2;Database=shown',
   'AccountName=shown;AccountKey=hunter2==;',
@@ -224,6 +241,15 @@ test('ordinary settings and URLs are not masked', () => {
   const text = 'secretName: db\nmountToken: false\nurl: http://db:5432/a@b\nkind: Secret';
   expect(maskText(text)).toBe(text);
   expect(isWhollySecret(storedValue('a', text))).toBe(false);
+});
+
+test.each([
+  'mailto:ann@example.com',
+  'image: nginx:1.27@sha256:0123456789abcdef',
+  'https://example.com:8443/@ann/posts',
+  'postgres://db:5432/shop?user=ann@example.com',
+])('%j is not mistaken for a password', (text) => {
+  expect(maskText(text)).toBe(text);
 });
 
 test('a Secret or a private key is hidden inside any other value', () => {

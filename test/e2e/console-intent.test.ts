@@ -104,9 +104,14 @@ describe.skipIf(isBrowserMissing)('what the console changes', () => {
     await callApi('PUT', '/admin/tenants/acme', {});
     await fill('acme', { greeting: 'kept' });
     await open('docs/#/t/acme/putV1KvKey/', async (page) => {
-      await page.getByLabel('key', { exact: true }).fill('x/../greeting');
+      await page.getByLabel('key', { exact: true }).fill('greeting');
       await page.getByRole('textbox', { name: 'Body' }).fill('new');
       await button(page, 'Send').click();
+      await page.getByRole('dialog').getByText('Tenant: acme').waitFor();
+      await confirm(page, 'Cancel');
+      await page.getByLabel('key', { exact: true }).fill('x/../greeting');
+      await button(page, 'Send').click();
+      await confirm(page, 'Send request');
       await page.getByRole('status', { name: 'Response' }).waitFor();
       await page.getByLabel('key', { exact: true }).fill('..');
       await button(page, 'Send').click();
@@ -147,6 +152,102 @@ describe.skipIf(isBrowserMissing)('what the console changes', () => {
       await page.getByText('1 change in the transaction').waitFor();
     });
     expect(await keysOf('staging')).toEqual({ 'f/json': '{"a":2,"b":2}', 'f/later': '1' });
+  });
+
+  it('keeps drafts across a sign-in with the same token, and ends them with the session', async () => {
+    const issue = async (tenant: string) => {
+      await callApi('PUT', `/admin/tenants/${tenant}`, {});
+      const path = `/t/${tenant}/v1/tokens`;
+      return (await callApi<{ token: string }>('POST', path, { scope: 'write' })).token;
+    };
+    const [ann, bob] = [await issue('desk'), await issue('desk'), await issue('foreign')];
+    await fill('desk', { plan: 'old' });
+    const signIn = async (page: Page, token: string) => {
+      await page.getByLabel('Token').fill(token);
+      await page.getByLabel('Stay signed in').check();
+      await button(page, 'Sign in').click();
+    };
+    const leaveDrafts = async (page: Page) => {
+      await button(page, /^Edit/).click();
+      await valueField(page).fill('staged');
+      await button(page, 'Add to transaction').click();
+      await button(page, /^Edit/).click();
+      await valueField(page).fill('draft');
+      await button(page, 'New key').click();
+      await page.getByLabel('Name').fill('note');
+    };
+    const expectNoDrafts = async (page: Page) => {
+      await button(page, /^Edit/).waitFor();
+      expect(await page.getByText(/in the transaction|not been created/).count()).toBe(0);
+    };
+    const inBothTabs = async (page: Page) => {
+      await leaveDrafts(page);
+      const other = await page.context().newPage();
+      await other.goto(page.url());
+      // A tenant that refuses the token shows the sign-in form.
+      const signInAgain = async (tab: Page, token: string) => {
+        await goTo(tab, 't/foreign/keys/');
+        await signIn(tab, token);
+        await goTo(tab, 't/desk/keys/plan');
+      };
+      await signInAgain(other, ann);
+      await signInAgain(page, ann);
+      await page.getByText('1 change in the transaction').waitFor();
+      expect(await valueField(page).inputValue()).toBe('draft');
+      await button(page, 'Sign out').click();
+      await page.getByRole('dialog').getByText('You have unsaved changes').waitFor();
+      await confirm(page, 'Cancel');
+
+      await button(other, 'Sign out').click();
+      await signIn(page, bob);
+      await expectNoDrafts(page);
+      await other.close();
+
+      await leaveDrafts(page);
+      await signInAgain(page, ann);
+      await expectNoDrafts(page);
+    };
+    await open('console/#/t/desk/keys/plan', inBothTabs, ann);
+  });
+
+  it("keeps the import form and a tenant's settings while the user selects something else", async () => {
+    await callApi('PUT', '/admin/tenants/forms', {});
+    await fill('forms', { other: '1' });
+    await open('console/#/t/forms/keys/', async (page) => {
+      const folder = page.getByLabel('Destination folder');
+      const fileField = page.getByLabel('JSON, YAML or .env file');
+      const reopen = () => button(page, /^Copy.* import keys…$/).click();
+      await reopen();
+      await folder.fill('typed');
+      const buffer = Buffer.from('{"a":"1"}');
+      await fileField.setInputFiles({ name: 'a.json', mimeType: 'text/plain', buffer });
+      await page.getByRole('treeitem').click();
+      await page.goBack();
+      await reopen();
+      expect(await folder.inputValue()).toBe('typed');
+      expect(await fileField.inputValue()).toMatch(/a\.json$/);
+      await button(page, 'Preview changes').click();
+      await button(page, 'Write 1 change').click();
+      await page.getByText('Imported.').waitFor();
+      await goTo(page, 't/forms/keys/');
+      await reopen();
+      expect(await folder.inputValue()).toBe('');
+
+      const rate = page.getByLabel('Requests per second');
+      const select = async (name: string) => {
+        await goTo(page, `tenants/${name}`);
+        await page.getByRole('heading', { name, exact: true }).waitFor();
+      };
+      await select('forms');
+      await rate.fill('500');
+      await select('default');
+      await select('forms');
+      await page.getByText('These changes have not been saved yet').waitFor();
+      expect(await rate.inputValue()).toBe('500');
+      await button(page, 'Discard changes').click();
+      await expect.poll(() => rate.inputValue()).toBe('');
+    });
+    expect(await keysOf('forms')).toEqual({ other: '1', 'typed/a': '1' });
   });
 
   it('does not write a staged edit to the next tenant of the same name', async () => {

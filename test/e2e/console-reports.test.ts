@@ -3,15 +3,18 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, describe, expect, it, vi } from 'vitest';
+import type { Admin } from '../../src/common/responses/admin.ts';
 import { checkPage, isBrowserMissing } from '../support/browser.ts';
 import { button, confirm, goTo, holdResponse, useConsoleSite } from '../support/console-site.ts';
+import { waits } from '../support/waits.ts';
 
 interface Issued {
   readonly id: string;
   readonly token: string;
 }
 
+const slow = { timeout: waits.job, interval: 250 };
 const backups = mkdtempSync(join(tmpdir(), 'quorate-reports-'));
 afterAll(() => rmSync(backups, { recursive: true, force: true }));
 
@@ -48,6 +51,37 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
       await page.getByText(/Undeleted acme|change to acme was saved/).waitFor();
     });
     await expect.poll(() => keysOf('acme')).toEqual({ a: 'first' });
+  });
+
+  it('does not report a restored or deleted tenant as a problem, or as another tenant', async () => {
+    const backedUp = async (revision: number) => {
+      await callApi('POST', '/admin/backups');
+      const { items } = await callApi<Admin['backups']>('GET', '/admin/backups?tenant=shop');
+      return items.find((item) => item.owner === 'current' && (item.revision ?? 0) >= revision);
+    };
+    await callApi('PUT', '/admin/tenants/shop', {});
+    // The second restore replaces a tenant whose ID is no longer the original one.
+    for (const value of ['1', '2']) {
+      const { revision } = await site.clientOf('shop').put('a', value);
+      const { backup } = await vi.waitUntil(() => backedUp(revision), slow);
+      await callApi('POST', '/admin/tenants/shop/restore', { backup, replace: true });
+    }
+    await open('console/#/backups/shop', async (page) => {
+      await page.getByText('earlier data').nth(1).waitFor();
+      expect(await page.getByText('previous tenant').count()).toBe(0);
+
+      await callApi('DELETE', '/admin/tenants/shop');
+      await callApi('PUT', '/admin/tenants/shop', {});
+      await page.reload();
+      await page.getByText('previous tenant').nth(1).waitFor();
+      expect(await page.getByText('earlier data').count()).toBe(0);
+
+      await goTo(page, 'tenants/?show=deleted');
+      await page.getByText('backup pending').first().waitFor();
+      await button(page, /^Needs attention/).click();
+      await page.getByText('backup pending').first().waitFor({ state: 'detached' });
+      expect(await page.getByRole('row', { name: /^shop/ }).count()).toBe(0);
+    });
   });
 
   it('does not report a change as failed if only its response was lost', async () => {

@@ -43,11 +43,10 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
       const response = page.getByRole('status', { name: 'Response' });
       const send = page.getByRole('button', { name: 'Send' });
       await send.click();
-      await response.getByText('unauthenticated').waitFor();
-      await response.getByRole('button', { name: 'Use a token' }).click();
       await page.getByLabel('Token').fill(env.API_TOKEN);
       await page.keyboard.press('Enter');
       await send.click();
+      await page.getByRole('button', { name: 'Send request' }).click();
       await response.getByText('201 Created').waitFor();
       expect(await accessibilityViolations(page)).toEqual([]);
 
@@ -65,6 +64,16 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     const headers = { authorization: `Bearer ${env.API_TOKEN}` };
     const kept = await fetch(`${server.url}/v1/kv/a%20b/c`, { headers });
     expect(await kept.text()).toBe('from the reference');
+  });
+
+  it('offers a sign-in after a request without a token', async () => {
+    await withPage(browser, `${server.url}/docs/#/t/default/getV1KvKey/`, async (page) => {
+      const response = page.getByRole('status', { name: 'Response' });
+      await page.getByRole('button', { name: 'Send' }).click();
+      await response.getByText('unauthenticated').waitFor();
+      await response.getByRole('button', { name: 'Use a token' }).click();
+      await page.getByLabel('Token').waitFor();
+    });
   });
 
   it('reports an unknown address', async () => {

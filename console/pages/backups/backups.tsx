@@ -120,7 +120,7 @@ function AllBackups({
                 <a class="link" href={linkTo(item.tenant)}>
                   {item.tenant}
                 </a>{' '}
-                {item.owner === 'former' && <PreviousTenant />}
+                <Owner item={item} />
               </td>
               <Cells item={item} problem={item.fault} good="backed up" onRestore={onRestore} />
             </tr>
@@ -185,8 +185,7 @@ function TenantBackups({
             {data.items.map((item) => (
               <tr key={item.backup}>
                 <td title={item.backup}>
-                  {formatTimestamp(Date.parse(item.taken_at))}{' '}
-                  {item.owner === 'former' && <PreviousTenant />}
+                  {formatTimestamp(Date.parse(item.taken_at))} <Owner item={item} />
                 </td>
                 <Cells
                   item={item}
@@ -236,7 +235,14 @@ function Cells({ item, problem, good, onRestore }: CellsProps): JSX.Element {
   );
 }
 
-function PreviousTenant(): JSX.Element {
+function Owner({ item }: { readonly item: Newest }): JSX.Element | null {
+  if (item.owner !== 'former') return null;
+  if (item.same_origin)
+    return (
+      <span class="badge" title="This backup is from before the tenant was restored or emptied.">
+        earlier data
+      </span>
+    );
   return (
     <span class="badge" title="This backup is from a previous tenant with the same name.">
       previous tenant

@@ -74,9 +74,14 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
   );
 }
 
-function confirmReplacement({ tenant, taken_at: takenAt, owner }: Backup): Promise<boolean> {
+function confirmReplacement({
+  tenant,
+  taken_at: takenAt,
+  owner,
+  same_origin,
+}: Backup): Promise<boolean> {
   const loss =
-    owner === 'former'
+    owner === 'former' && !same_origin
       ? 'This backup is from an earlier tenant with this name, and is refused if that was another customer. The tenant loses all its current data.'
       : `The tenant loses every change since ${formatTimestamp(Date.parse(takenAt))}.`;
   return confirmAction({

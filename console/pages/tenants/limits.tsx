@@ -2,6 +2,7 @@
 
 import type { JSX } from 'preact';
 import type { Tenant } from '../../../src/common/responses/tenant.ts';
+import { draftMap } from '../../core/draft-map.ts';
 import { Field, Form } from '../../shared/form.tsx';
 import { count, pluralize } from '../../shared/text.ts';
 import { notify } from '../../shared/toasts.tsx';
@@ -19,24 +20,50 @@ interface LimitsProps {
   readonly confirm: (action: string, detail: string) => Promise<boolean>;
 }
 
+type Fields = Readonly<Record<'size' | 'data' | 'rate' | 'history' | 'labels', string>>;
+
+/** By tenant ID. A draft applies only to the revision of the settings that it started from. */
+const drafts = draftMap<{ readonly revision: number; readonly fields: Fields }>();
+
 export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): JSX.Element {
-  const { name, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
+  const { name, id, revision, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
   const shownQuota = quota === null ? '' : String(Number((quota / mebibyte).toFixed(1)));
-  const save = async (fields: Readonly<Record<string, string>>) => {
+  const stored: Fields = {
+    size: String(tenant.size),
+    data: shownQuota,
+    rate: String(rate ?? ''),
+    history: tenant.history ?? '',
+    labels: textOfLabels(labels),
+  };
+  const currentFields = () => {
+    const draft = drafts.get(id);
+    return draft?.revision === revision ? draft.fields : stored;
+  };
+  const fields = currentFields();
+  const isEdited = JSON.stringify(fields) !== JSON.stringify(stored);
+  const change = (field: keyof Fields, value: string) =>
+    drafts.set(id, { revision, fields: { ...currentFields(), [field]: value } });
+  const bind = (field: keyof Fields) => ({
+    value: fields[field],
+    onInput: (event: { currentTarget: { value: string } }) =>
+      change(field, event.currentTarget.value),
+  });
+  const discard = () => drafts.set(id, null);
+  const save = async () => {
     const wanted = {
-      size: Number(fields.size ?? tenant.size),
+      size: Number(fields.size),
       // The field shows a rounded number, which must not replace the exact quota.
       ...(fields.data !== shownQuota && {
         quota_bytes: fields.data ? Math.round(Number(fields.data) * mebibyte) : null,
       }),
       requests_per_second: fields.rate ? Number(fields.rate) : null,
-      history: fields.history?.trim() || null,
+      history: fields.history.trim() || null,
     };
     const patch = Object.fromEntries([
       ...Object.entries(wanted).filter(
         ([field, value]) => value !== (tenant[field as keyof Tenant] ?? null),
       ),
-      ['labels', labelsPatch(labels, fields.labels ?? '')],
+      ['labels', labelsPatch(labels, fields.labels)],
     ]);
     const resize = `${name} will have ${pluralize(wanted.size, 'member')} instead of ${tenant.size}.`;
     if (patch.size && !(await confirm('Resize tenant', resize))) return;
@@ -44,49 +71,53 @@ export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): 
     const mayCompact = 'history' in patch && patch.history !== 'all';
     if (mayCompact && !(await confirm('Limit history', loss))) return;
     const saved = await patchTenant(tenant, patch);
+    if (saved?.data.revision === revision) discard();
     const done = `Saved the settings of ${name}. ${saved?.data.warning ?? ''}`;
     if (saved) notify({ text: saved.isPending && !saved.data.move ? pendingText(name) : done });
     changed();
   };
   return (
-    <Form submitLabel="Save" onSubmit={save}>
-      {isResizable && <MembersField size={tenant.size} />}
+    <Form
+      submitLabel="Save"
+      onSubmit={save}
+      cancelLabel="Discard changes"
+      {...(isEdited && { onCancel: discard })}
+    >
+      {isResizable && (
+        <MembersField
+          size={tenant.size}
+          chosen={Number(fields.size)}
+          onChange={(size) => change('size', String(size))}
+        />
+      )}
       <Field name="Quota (MiB)" hint={quota === null ? '' : `Currently ${count(quota)} bytes`}>
         <input
-          name="data"
           type="number"
           min="1"
           max={quotaMaxMiB}
           step="any"
           placeholder="Deployment default"
-          defaultValue={shownQuota}
+          {...bind('data')}
         />
       </Field>
       <Field name="Requests per second">
-        <input
-          name="rate"
-          type="number"
-          min="1"
-          placeholder="No limit"
-          defaultValue={String(rate ?? '')}
-        />
+        <input type="number" min="1" placeholder="No limit" {...bind('rate')} />
       </Field>
       <Field name="History" hint="all, fit, or a duration such as 30d">
         <input
-          name="history"
           spellcheck={false}
           placeholder={tenant.default_history ? 'Default (fit)' : 'Deployment default'}
-          defaultValue={tenant.history ?? ''}
+          {...bind('history')}
         />
       </Field>
       <Field name="Labels" hint="One per line, such as stage=production">
         <textarea
-          name="labels"
           rows={Math.max(2, Object.keys(labels).length)}
           spellcheck={false}
-          defaultValue={textOfLabels(labels)}
+          {...bind('labels')}
         />
       </Field>
+      {isEdited && <p class="hint">These changes have not been saved yet.</p>}
     </Form>
   );
 }
@@ -100,17 +131,21 @@ const sizes = [
 interface MembersFieldProps {
   /** Null offers the deployment's default, which `onChange` reports as 0. */
   readonly size: number | null;
+  /** The selected size, if it differs from the tenant's. */
+  readonly chosen?: number | null;
   readonly onChange?: (size: number) => void;
 }
 
-export function MembersField({ size, onChange }: MembersFieldProps): JSX.Element {
+export function MembersField({ size, chosen = size, onChange }: MembersFieldProps): JSX.Element {
   return (
     <Field name="Members">
       <select name="size" onChange={(event) => onChange?.(Number(event.currentTarget.value))}>
         {size === null && <option value="">Deployment default</option>}
-        {size !== null && !sizes.some(([members]) => members === size) && <option>{size}</option>}
+        {size !== null && !sizes.some(([members]) => members === size) && (
+          <option selected={size === chosen}>{size}</option>
+        )}
         {sizes.map(([members, description]) => (
-          <option key={members} value={members} selected={members === size}>
+          <option key={members} value={members} selected={members === chosen}>
             {members} ({description})
           </option>
         ))}

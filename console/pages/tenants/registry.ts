@@ -134,7 +134,12 @@ export type Scope = Admin['operator']['scope'];
 export const fetchScope = async (signal: AbortSignal): Promise<Scope> =>
   (await call<Admin['operator']>(`${adminBase}/me`, { signal })).scope;
 
-export const needsAttention = ({ attention = [] }: Tenant): boolean => attention.length > 0;
+/** Every deleted tenant is `unsaved` until the next round has taken its last backup. */
+const awaitsLastBackup = ({ state, attention = [] }: Pick<Tenant, 'state' | 'attention'>) =>
+  state === 'deleted' && attention.includes('unsaved');
+
+export const needsAttention = (tenant: Tenant): boolean =>
+  (tenant.attention ?? []).length > 0 && !awaitsLastBackup(tenant);
 
 export const needsSpace = ({ attention = [] }: Pick<Tenant, 'attention'>): boolean =>
   attention.includes('full') || attention.includes('nearly-full');
@@ -154,8 +159,7 @@ export function displayState({
   state,
   attention = [],
 }: Pick<Tenant, 'state' | 'attention'>): State {
-  // Every deleted tenant is `unsaved` until the next round has taken its last backup.
-  if (state === 'deleted' && attention.includes('unsaved')) return 'backup pending';
+  if (awaitsLastBackup({ state, attention })) return 'backup pending';
   const states = attention.map((reason): State => reasons[reason]?.[0] ?? 'degraded');
   return states.find((found) => toneClass(found) === 'tone-bad') ?? states[0] ?? state;
 }

@@ -23,7 +23,6 @@ import {
   advice,
   displayState,
   fetchMonthlyUsage,
-  needsAttention,
   needsSpace,
   pendingText,
   type Scope,
@@ -113,7 +112,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       </header>
       <TenantFacts tenant={tenant} hasRegions={hasRegions} />
       {tenant.move && <PolledMoveProgress tenant={tenant} onDone={changed} />}
-      {needsAttention(tenant) && (
+      {advice(tenant).length > 0 && (
         <div class={`tenants-advice ${toneClass(displayState(tenant))}`}>
           {advice(tenant).join(' ')}
           <MoveCommand risk={tenant.region_risk} />

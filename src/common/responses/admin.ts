@@ -99,6 +99,7 @@ export const adminSchemas = {
         /** The ID of the tenant that was backed up, and whether that tenant still owns the name. */
         id: v.optional(v.string()),
         owner: v.optional(v.picklist(['current', 'former'])),
+        same_origin: v.optional(v.literal(true)),
         /** The name to restore. It and the next four fields are absent if there is no backup yet. */
         backup: v.optional(v.string()),
         taken_at: v.optional(v.string()),

@@ -38,8 +38,8 @@ import {
   noDestination,
 } from '../../control/backups/storage.ts';
 import { parseEach } from '../../control/parse-row.ts';
-import { implicitKey, prefixEnd, scanRows, tenantKey } from '../../control/registry.ts';
-import { parseRecord } from '../../control/rows/record.ts';
+import { implicitKey, prefixEnd, readKeys, scanRows, tenantKey } from '../../control/registry.ts';
+import { deletedKey, originOf, parseRecord } from '../../control/rows/record.ts';
 import { readRecord, relatedRows } from '../../control/rows/records.ts';
 import { remainingMs, TimeIsUp, withTimeout } from '../../group/deadline.ts';
 import type { RouterEnv } from '../env.ts';
@@ -110,7 +110,8 @@ async function listNewest(call: Call, { limit, cursor }: QueryOf<typeof backupsQ
   const names = all
     .filter((name) => ends.every((end) => byFolder(name, end) <= 0))
     .slice(0, pageSize);
-  const isFormer = await formerOwnerPredicate(call, names);
+  const listedBackups = names.flatMap((name) => found.get(name) ?? []);
+  const owners = await readOwners(call, names, listedBackups);
   const items = names.flatMap((tenant) => {
     const status = statuses.get(tenant);
     const backups = found.get(tenant) ?? [];
@@ -122,7 +123,7 @@ async function listNewest(call: Call, { limit, cursor }: QueryOf<typeof backupsQ
     const isMissing =
       last &&
       isComplete &&
-      !isFormer(last) &&
+      !owners.isFormer(last) &&
       !backups.some(({ atMs }) => atMs > last.atMs - 1_000);
     const fault =
       status?.fault?.detail ??
@@ -130,7 +131,7 @@ async function listNewest(call: Call, { limit, cursor }: QueryOf<typeof backupsQ
         `${last.name} was saved, but is missing from the destination; if that is a directory, all nodes must share it`);
     const described = [...backups, ...(last && !isComplete ? [last] : [])]
       .sort((a, b) => b.atMs - a.atMs)
-      .map((entry) => itemOf(entry, isFormer));
+      .map((entry) => itemOf(entry, owners));
     const newestPerOwner = [
       ...Map.groupBy(described, ({ owner, id }) => `${owner} ${id}`).values(),
     ].map(([entry]) => entry as Item);
@@ -187,13 +188,19 @@ async function listDestinationPage(
 }
 
 type BackupSummary = Omit<Backup, 'parts' | 'since'>;
-type IsFormer = (backup: BackupSummary) => boolean;
 
-/**
- * Returns a predicate for backups of former owners of a name. A former owner has a different ID, or
- * the same ID in a deployment that was lost.
- */
-async function formerOwnerPredicate(call: Call, names: readonly string[]): Promise<IsFormer> {
+interface Owners {
+  /** A former owner of a name has a different ID, or the same ID in a deployment that was lost. */
+  isFormer(backup: BackupSummary): boolean;
+  /** Whether the backup is known to be of the name's current owner, before that got a new ID. */
+  hasSameOrigin(backup: BackupSummary): boolean;
+}
+
+async function readOwners(
+  call: Call,
+  names: readonly string[],
+  backups: readonly BackupSummary[],
+): Promise<Owners> {
   const sorted = names.toSorted().map((name) => ({ tenant: { name } }));
   const { valid: records, invalid } = parseEach(
     await relatedRows(call, tenantKey, sorted),
@@ -203,7 +210,24 @@ async function formerOwnerPredicate(call: Call, names: readonly string[]): Promi
   const implicit = new Set((await relatedRows(call, implicitKey, sorted)).map(({ key }) => key));
   const deployment = await readDeployment(call);
   const startedMs = deployment ? startOf(deployment.id) : Number.POSITIVE_INFINITY;
-  return ({ name: file, atMs }) => {
+  const formerIds = backups.flatMap(({ name: file }) => {
+    const { name = '', id = '' } = ownerOf(file) ?? {};
+    const owner = owners.get(name);
+    return owner && ![owner.id, originOf(owner).id].includes(id as TenantId) ? [id] : [];
+  });
+  const deletedRows = await readKeys(call, [...new Set(formerIds)].map(deletedKey));
+  const origins = new Map<string, string>(
+    parseEach(deletedRows, parseRecord).valid.map(({ tenant }) => [tenant.id, originOf(tenant).id]),
+  );
+  const hasSameOrigin = ({ name: file, atMs }: BackupSummary) => {
+    const { name = '', id = '' } = ownerOf(file) ?? {};
+    const owner = owners.get(name);
+    if (!owner || owner.id === id || (origins.get(id) ?? id) !== originOf(owner).id) return false;
+    // In a deployment that was lost, another customer may have had the same ID.
+    const createdMs = Date.parse(owner.created_at);
+    return atMs >= startedMs || (createdMs > 0 && atMs >= createdMs - 999);
+  };
+  const isFormer = ({ name: file, atMs }: BackupSummary) => {
     const { name = '', id } = ownerOf(file) ?? {};
     if (invalid.some(({ key }) => key === tenantKey(name))) return false;
     const owner = owners.get(name);
@@ -218,11 +242,18 @@ async function formerOwnerPredicate(call: Call, names: readonly string[]): Promi
       (id === name && implicit.has(implicitKey(name)));
     return !exists || (typeof deployment?.foundMs === 'number' && atMs < startedMs);
   };
+  return { isFormer, hasSameOrigin };
 }
 
-function itemOf(backup: BackupSummary, isFormer: IsFormer): Item {
+function itemOf(backup: BackupSummary, owners: Owners): Item {
   const { name: tenant = '', id = '' } = ownerOf(backup.name) ?? {};
-  return { tenant, id, owner: isFormer(backup) ? 'former' : 'current', ...backupFields(backup) };
+  return {
+    tenant,
+    id,
+    owner: owners.isFormer(backup) ? 'former' : 'current',
+    ...(owners.hasSameOrigin(backup) && { same_origin: true }),
+    ...backupFields(backup),
+  };
 }
 
 const backupFields = ({ name, atMs, group, revision, bytes }: BackupSummary) => ({
@@ -252,7 +283,11 @@ async function listForTenant(call: Call, tenant: string, isChecked: boolean) {
   const listings = found
     .flat()
     .sort((a, b) => isCurrent(b) - isCurrent(a) || newestMs(b) - newestMs(a));
-  const isFormer = await formerOwnerPredicate(call, [tenant]);
+  const owners = await readOwners(
+    call,
+    [tenant],
+    listings.flatMap(({ all }) => all),
+  );
   const items = new Map<string, Item>();
   const hasKeys = configOf(call.env).backupKeys !== '';
   // The older backups of a large tenant cannot be verified in time, but their keys matter most.
@@ -268,7 +303,7 @@ async function listForTenant(call: Call, tenant: string, isChecked: boolean) {
         isChecked && (hasKeys || (chain !== 'broken' && check !== 'ok')) && leftMs() > 0;
       const keyId = needsKeyId && (await withTimeout(leftMs(), readKeyId).catch(() => undefined));
       items.set(backup.name, {
-        ...itemOf(backup, isFormer),
+        ...itemOf(backup, owners),
         ...(check && { check }),
         ...(keyId && (hasKeys || keyId !== noKey) && { key_id: keyId }),
       });

@@ -1,8 +1,8 @@
 /** Unsaved edits and new keys, by tenant. A draft survives selecting another key and losing the connection. */
 
-import { signal } from '@preact/signals';
 import type { Duration } from '../../../../client/index.ts';
 import { textOf } from '../../../../src/common/transfer/entry.ts';
+import { draftMap } from '../../../core/draft-map.ts';
 import { plainName } from '../../../core/names.ts';
 import { route } from '../../../core/route.ts';
 import type { Store } from '../state/store.ts';
@@ -23,19 +23,16 @@ export interface Draft {
   readonly isCompact: boolean;
 }
 
-const drafts = signal<ReadonlyMap<string, Draft>>(new Map());
+const drafts = draftMap<Draft>((draft) => storedText(draft) !== draft.seen.text);
 
 const idOf = ({ tenant }: Store, name: string): string => `${tenant}\n${name}`;
 
 export const draftOf = (store: Store, name: string): Draft | undefined =>
-  drafts.value.get(idOf(store, name));
+  drafts.get(idOf(store, name));
 
 /** Stores a draft, or removes it if `draft` is null because it was saved or discarded. */
 export function setDraft(store: Store, name: string, draft: Draft | null): void {
-  const next = new Map(drafts.peek());
-  if (draft) next.set(idOf(store, name), draft);
-  else next.delete(idOf(store, name));
-  drafts.value = next;
+  drafts.set(idOf(store, name), draft);
 }
 
 /** Begins an edit of the selected key, which continues from the key's staged edit if it has one. */
@@ -70,18 +67,17 @@ export interface NewKeyDraft {
   readonly ttl: Duration | '';
 }
 
-const newKeys = signal<ReadonlyMap<string, NewKeyDraft | null>>(new Map());
-
-export const newKeyOf = ({ tenant }: Store): NewKeyDraft | null =>
-  newKeys.value.get(tenant) ?? null;
-
-export function setNewKey({ tenant }: Store, draft: NewKeyDraft | null): void {
-  newKeys.value = new Map(newKeys.peek()).set(tenant, draft);
-}
-
 const isTyped = (draft: NewKeyDraft | null): boolean =>
   draft !== null &&
   (draft.name !== plainName(draft.template.name) || draft.text !== draft.template.text);
+
+const newKeys = draftMap<NewKeyDraft>(isTyped);
+
+export const newKeyOf = ({ tenant }: Store): NewKeyDraft | null => newKeys.get(tenant) ?? null;
+
+export function setNewKey({ tenant }: Store, draft: NewKeyDraft | null): void {
+  newKeys.set(tenant, draft);
+}
 
 export const hasUnsavedNewKey = (store: Store): boolean => isTyped(newKeyOf(store));
 
@@ -92,9 +88,3 @@ export function openNewKey(store: Store, template: Template): void {
     setNewKey(store, { template, name: plainName(name), text, ttl: '' });
   task.value = { kind: 'new' };
 }
-
-addEventListener('beforeunload', (event) => {
-  const isUnsaved = (draft: Draft) => storedText(draft) !== draft.seen.text;
-  if ([...drafts.peek().values()].some(isUnsaved) || [...newKeys.peek().values()].some(isTyped))
-    event.preventDefault();
-});

@@ -5,6 +5,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { type Format, formatLabels } from '../../../../src/common/transfer/formats.ts';
+import { draftMap } from '../../../core/draft-map.ts';
 import { useBusy } from '../../../shared/busy.ts';
 import { Choice } from '../../../shared/choice.tsx';
 import { Title } from '../detail/title.tsx';
@@ -31,6 +32,27 @@ const placeholders: Partial<Record<TransferMode, string>> = {
 
 const asFolder = (text: string): string => (text === '' || text.endsWith('/') ? text : `${text}/`);
 
+interface TransferDraft {
+  readonly mode: TransferMode;
+  readonly folder: string;
+  readonly tenant: string;
+  readonly deletesExtra: boolean;
+  readonly file: File | null;
+  readonly format: Format | '';
+  readonly overwrites: boolean;
+}
+
+/** By tenant and folder. */
+const drafts = draftMap<TransferDraft>();
+
+/** Shows a file that was chosen earlier in a new file input. */
+function showFile(input: HTMLInputElement | null, file: File | null): void {
+  if (!input || !file || input.files?.length) return;
+  const transfer = new DataTransfer();
+  transfer.items.add(file);
+  input.files = transfer.files;
+}
+
 export function Transfer({
   store,
   path,
@@ -38,13 +60,21 @@ export function Transfer({
   readonly store: Store;
   readonly path: string;
 }): JSX.Element {
-  const [mode, setMode] = useState<TransferMode>(path ? 'copy' : 'import');
-  const [folder, setFolder] = useState(path);
-  const [tenant, setTenant] = useState(store.tenant);
-  const [deletesExtra, setDeletesExtra] = useState(false);
-  const [file, setFile] = useState<File | null>(null);
-  const [format, setFormat] = useState<Format | ''>('');
-  const [overwrites, setOverwrites] = useState(false);
+  const id = `${store.tenant}\n${path}`;
+  const currentDraft = (): TransferDraft =>
+    drafts.get(id) ?? {
+      mode: path ? 'copy' : 'import',
+      folder: path,
+      tenant: store.tenant,
+      deletesExtra: false,
+      file: null,
+      format: '',
+      overwrites: false,
+    };
+  const { mode, folder, tenant, deletesExtra, file, format, overwrites } = currentDraft();
+  const change = (fields: Partial<TransferDraft>) =>
+    drafts.set(id, { ...currentDraft(), ...fields });
+  const discard = () => drafts.set(id, null);
   const [isBusy, run] = useBusy();
   const [plan, setPlan] = useState<Plan | null>(null);
   const [fault, setFault] = useState('');
@@ -66,99 +96,103 @@ export function Transfer({
     setFault('');
     return prepare().then(setPlan, (error: Error) => setFault(error.message));
   };
-  // The form stays mounted behind its preview, because a file input cannot be filled in again.
+  if (plan)
+    return <PlanView store={store} plan={plan} onBack={() => setPlan(null)} onSettled={discard} />;
   return (
-    <>
-      {plan && <PlanView store={store} plan={plan} onBack={() => setPlan(null)} />}
-      <form
-        class="editor transfer"
-        style={{ display: plan ? 'none' : undefined }}
-        onSubmit={(event) => {
-          event.preventDefault();
-          run(preview);
-        }}
-      >
-        <Title path={path} />
-        <Choice name="Action" options={modes} value={mode} onChange={setMode} />
-        {mode === 'bring' && (
-          <label>
-            Source tenant
-            <input
-              class="mono"
-              value={tenant}
-              spellcheck={false}
-              onInput={(event) => setTenant(event.currentTarget.value.trim())}
-            />
-          </label>
-        )}
+    <form
+      class="editor transfer"
+      onSubmit={(event) => {
+        event.preventDefault();
+        run(preview);
+      }}
+    >
+      <Title path={path} />
+      <Choice name="Action" options={modes} value={mode} onChange={(mode) => change({ mode })} />
+      {mode === 'bring' && (
         <label>
-          {mode === 'bring' ? 'Source folder' : 'Destination folder'}
+          Source tenant
           <input
             class="mono"
-            value={folder}
+            value={tenant}
             spellcheck={false}
-            placeholder={placeholders[mode]}
-            onInput={(event) => setFolder(event.currentTarget.value)}
+            onInput={(event) => change({ tenant: event.currentTarget.value.trim() })}
           />
         </label>
-        {mode === 'import' && (
-          <>
-            <label>
-              JSON, YAML or .env file
-              <input
-                type="file"
-                onInput={(event) => setFile(event.currentTarget.files?.[0] ?? null)}
-              />
-            </label>
-            <label>
-              Format
-              <select
-                value={format}
-                onChange={(event) => setFormat(event.currentTarget.value as Format | '')}
-              >
-                <option value="">Detect automatically</option>
-                {Object.entries(formatLabels).map(([name, label]) => (
-                  <option key={name} value={name}>
-                    {label}
-                  </option>
-                ))}
-              </select>
-            </label>
-            <label class="check">
-              <input
-                type="checkbox"
-                checked={overwrites}
-                onInput={(event) => setOverwrites(event.currentTarget.checked)}
-              />
-              Overwrite existing keys
-            </label>
-          </>
-        )}
-        {mode === 'bring' && (
+      )}
+      <label>
+        {mode === 'bring' ? 'Source folder' : 'Destination folder'}
+        <input
+          class="mono"
+          value={folder}
+          spellcheck={false}
+          placeholder={placeholders[mode]}
+          onInput={(event) => change({ folder: event.currentTarget.value })}
+        />
+      </label>
+      {mode === 'import' && (
+        <>
+          <label>
+            JSON, YAML or .env file
+            <input
+              type="file"
+              ref={(input) => showFile(input, file)}
+              onInput={(event) => change({ file: event.currentTarget.files?.[0] ?? null })}
+            />
+          </label>
+          <label>
+            Format
+            <select
+              value={format}
+              onChange={(event) => change({ format: event.currentTarget.value as Format | '' })}
+            >
+              <option value="">Detect automatically</option>
+              {Object.entries(formatLabels).map(([name, label]) => (
+                <option key={name} value={name}>
+                  {label}
+                </option>
+              ))}
+            </select>
+          </label>
           <label class="check">
             <input
               type="checkbox"
-              checked={deletesExtra}
-              onInput={(event) => setDeletesExtra(event.currentTarget.checked)}
+              checked={overwrites}
+              onInput={(event) => change({ overwrites: event.currentTarget.checked })}
             />
-            Also delete keys that are not in the source
+            Overwrite existing keys
           </label>
-        )}
-        {fault && (
-          <p class="fault" role="alert">
-            Could not prepare the changes: {fault}
-          </p>
-        )}
-        <div class="after">
-          <button type="submit" class="is-main" disabled={!isReady || isBusy}>
-            {isBusy ? 'Loading…' : 'Preview changes'}
-          </button>
-          <button type="button" onClick={closeTask}>
-            Cancel
-          </button>
-          <span>Nothing is written until you confirm.</span>
-        </div>
-      </form>
-    </>
+        </>
+      )}
+      {mode === 'bring' && (
+        <label class="check">
+          <input
+            type="checkbox"
+            checked={deletesExtra}
+            onInput={(event) => change({ deletesExtra: event.currentTarget.checked })}
+          />
+          Also delete keys that are not in the source
+        </label>
+      )}
+      {fault && (
+        <p class="fault" role="alert">
+          Could not prepare the changes: {fault}
+        </p>
+      )}
+      <div class="after">
+        <button type="submit" class="is-main" disabled={!isReady || isBusy}>
+          {isBusy ? 'Loading…' : 'Preview changes'}
+        </button>
+        <button
+          type="button"
+          onClick={() => {
+            closeTask();
+            discard();
+          }}
+        >
+          Cancel
+        </button>
+        <span>Nothing is written until you confirm.</span>
+      </div>
+    </form>
   );
 }

@@ -7,7 +7,7 @@ export interface OperationDoc {
   /** Error codes in addition to those that problems.ts derives from the route. */
   readonly problems?: readonly ProblemCode[];
   /**
-   * The operation deletes and replaces nothing, except for a value that the history keeps. Any other
+   * The operation deletes and overwrites nothing, although it may add to a counter. Any other
    * operation but a GET counts as destructive, and the reference asks before it sends one.
    */
   readonly isHarmless?: true;

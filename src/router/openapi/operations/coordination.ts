@@ -115,7 +115,6 @@ await db.put('session', 'me', { lease });`,
   },
   'PUT /v1/elections/{+name}': {
     text: "Replace the leader's value",
-    isHarmless: true,
     problems: ['space-quota'],
 
     path: '/v1/elections/locks/scheduler',

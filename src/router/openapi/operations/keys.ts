@@ -16,7 +16,6 @@ const put = { type: 'put', ...written };
 export const keyOperations: Operations = {
   'PUT /v1/kv/{+key}': {
     text: 'Write a key. The request body is the value. It can be any bytes, and its content type is ignored.',
-    isHarmless: true,
     problems: ['space-quota', 'bad-key-encoding', 'lease-not-found', 'value-too-large'],
     client: `await db.put('greeting', 'hello');`,
     path: '/v1/kv/greeting',
@@ -135,7 +134,6 @@ for (const { key, revision } of items) console.log(key, revision);`,
   },
   'PUT /v1/kv': {
     text: 'Write a binary key. Use `key64` for a key that cannot appear in a URL path. The request body is the value. It can be any bytes, and its content type is ignored.',
-    isHarmless: true,
     problems: ['space-quota', 'range-required', 'lease-not-found', 'value-too-large'],
     path: '/v1/kv?key64=Li4',
     body: 'the value of the key ..',
