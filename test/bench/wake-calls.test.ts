@@ -58,7 +58,10 @@ it('a request by name, by ID or with a token pays for one wake, and a busy tenan
 
 it('a name without a record causes no call, which could create an object in the wrong region', () =>
   withSite(
-    { ...applications.operations, vars: { API_TOKEN: 'secret', OPEN_TENANTS: 'true' } },
+    {
+      ...applications.operations,
+      vars: { QUORATE_API_TOKEN: 'secret', QUORATE_OPEN_TENANTS: 'true' },
+    },
     async (site) => {
       const init = { method: 'PUT', headers: asOperator };
       const put = () => site.newIsolate('apac', ownWorker)('/t/new/v1/kv/a', init);
@@ -70,15 +73,20 @@ it.for([
   [{ LOCATION_HINTS: '1=weur,2=eeur,3=enam' }, 1],
   [{ LOCATION_HINTS: '' }, 2],
 ] as const)('with %o, the number of wakes for `default` in a new isolate is %i', ([vars, wakes]) =>
-  withSite({ ...applications.operations, vars: { API_TOKEN: 'secret', ...vars } }, async (site) => {
-    await site.operate('PUT', '/v1/kv/a', {});
-    site.delays = { ...idealDelays, wakeMs };
-    await fallAsleep(site);
-    const startMs = site.world.now;
-    const init = { method: 'PUT', headers: asOperator };
-    const response = await site.world.settle(site.newIsolate('weur', ownWorker)('/v1/kv/a', init));
-    expect([response.ok, Math.floor((site.world.now - startMs) / wakeMs)]).toEqual([true, wakes]);
-  }),
+  withSite(
+    { ...applications.operations, vars: { QUORATE_API_TOKEN: 'secret', ...vars } },
+    async (site) => {
+      await site.operate('PUT', '/v1/kv/a', {});
+      site.delays = { ...idealDelays, wakeMs };
+      await fallAsleep(site);
+      const startMs = site.world.now;
+      const init = { method: 'PUT', headers: asOperator };
+      const response = await site.world.settle(
+        site.newIsolate('weur', ownWorker)('/v1/kv/a', init),
+      );
+      expect([response.ok, Math.floor((site.world.now - startMs) / wakeMs)]).toEqual([true, wakes]);
+    },
+  ),
 );
 
 it("an application's isolate sends a burst of 20 calls and then one a second", () =>

@@ -88,10 +88,10 @@ test('a client of the last release reads and deletes while recent responses fill
   ] as const;
   for (let n = 0; n < 75; n++) await run(db.txn({ then }, { once: true }));
   await site.operate('PATCH', '/admin/tenants/default', { quota_bytes: 1 << 20 });
-  await expect(run(db.put('more', ''))).rejects.toMatchObject(full);
+  await expect(run(db.put('more', '', { once: true }))).rejects.toMatchObject(full);
   const limits = { a: client.fixedWindow({ limit: 5, per: '1h' }) };
   const guard = client.rateLimiter(db, { limits, onOutage: 'admit' }).guard('ann');
-  expect(await run(guard.get('s'))).toMatchObject({ result: { key: 's' }, error: full });
+  expect(await run(guard.get('s'))).toMatchObject({ result: { key: 's' }, error: null });
   expect(await run(guard.delete('s'))).toMatchObject({ result: { deleted: 1 } });
 });
 

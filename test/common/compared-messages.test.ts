@@ -45,7 +45,7 @@ it.each([
 
 it.each([
   ['client/join.ts', /'LeaseNotFound',\s+false,\s+'[^']*retired/, 'node-do/service/writes.ts'],
-  ['client/failures.ts', / in the header Authorization: Bearer'/, 'router/surfaces.ts'],
+  ['client/failures.ts', / in the header Authorization: Bearer\b/, 'router/surfaces.ts'],
   [
     'cli/commands/run.ts',
     / already has data; to keep it, send "adopt": true`/,
@@ -71,7 +71,11 @@ it.each([
   ['obstacleOf', /'replicas: /, 'control/tenants/errors.ts'],
   ['failsToStart', /returned status \$\{status\}/, 'common/wire/short-messages.ts'],
   ['wasReopened', /detail: JSON\.stringify\(detail\)/, 'kv/commands/audit.ts'],
-  ['growsRegistry', /text = JSON\.stringify\(detail\)/, 'control/registry.ts'],
+  [
+    'growsRegistry',
+    /text = JSON\.stringify\(detail, \(field, value\) => \{[^}]+\}\);/,
+    'control/registry.ts',
+  ],
 ])('%s relies on %s in %s', (_reader, text, writer) => {
   expect(readFileSync(writer.startsWith('cli/') ? writer : `src/${writer}`, 'utf8')).toMatch(text);
 });

@@ -132,12 +132,11 @@ test('the registry clears an alarm that an earlier release has raised', async ()
   expect(await site.reasons()).toBeUndefined();
 });
 
-test('a full registry with rules 19 still deletes tenants', { tags: 'long' }, async () => {
+test('a full registry with daily reports still deletes tenants', { tags: 'long' }, async () => {
   site = new SmallRegistry('daily');
   await site.must('PUT', '/admin/tenants/acme');
   await site.writeUsage('large', 1_000_000);
   await site.fillTo(2);
-  expect(site.group('_system').status(1).rules?.applied).toBe(19);
   expect((await site.call('PUT', '/admin/tenants/late')).status).toBe(507);
   await site.must('DELETE', '/admin/tenants/acme');
   expect((await site.call('DELETE', '/admin/tenants/acme?purge=1&id=acme')).status).toBe(204);

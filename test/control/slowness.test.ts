@@ -113,7 +113,7 @@ test('a slow registry creates tenants, and new routers find the healthy ones', a
 test("a deployment's first put succeeds with commits of 1 s", async () => {
   const fleet = await SlowFleet.create(1, null);
   fleet.commitMs = () => 1_000;
-  await fleet.world.settle(fleet.client({ tenant: undefined }).put('key', 'value', { once: true }));
+  await fleet.world.settle(fleet.client({ tenant: 'default' }).put('key', 'value', { once: true }));
 });
 
 test("twice a client's capacity causes no unknown outcomes at a healthy service", async () => {

@@ -15,6 +15,7 @@ function member(role: string, name: string | null = 'acme') {
     role,
     term: 1,
     commitIndex: 7,
+    termAt: () => 1,
     isSuspecting: false,
     isConfigurationSettled: true,
     leader: null,

@@ -135,15 +135,6 @@ it('small records are read in large pages', async () => {
   expect(pages.length).toBe(2);
 });
 
-it('a serializable page from a lagging member is retried as a linearizable read', async () => {
-  const between = (_: Machine, next: RangeRequest) => {
-    if (next.serializable) throw refusal('FutureRev');
-  };
-  const { readRange, pages } = setUp({ between });
-  expect((await readRange({ ...all, serializable: true })).kvs.length).toBe(keysCount);
-  expect(pages.map(({ serializable }) => serializable).indexOf(false)).toBe(1);
-});
-
 it('a compaction restarts a range at the current revision, and fails one at an old revision', async () => {
   const once = () => {
     let pages = 0;

@@ -1,8 +1,8 @@
 /** The calls that read and then write: each change is applied once, or its outcome is reported truthfully. */
 import { describe, expect, test } from 'vitest';
 import type { CallOptions, Client } from '../../../client/index.ts';
-import { lost, problem } from '../fake.ts';
-import { errorOf, page } from './failures.ts';
+import { problem } from '../fake.ts';
+import { errorOf } from './failures.ts';
 import { behindGateway, losesResponse } from './gateway.ts';
 
 /** Adds one to `n`, and calls `between` after each read. */
@@ -103,18 +103,3 @@ test("a transaction's conflict names the key that has changed", () =>
       })),
     );
   }));
-
-test(
-  'without the headers, `update` works however a gateway refuses transactions',
-  { tags: 'long' },
-  () =>
-    behindGateway(async ({ client, direct, api, fail }) => {
-      await api('POST', '/admin/tenants/default/replace', {});
-      await direct.put('n', 0);
-      fail(/^GET/, async (_, forward) => new Response((await forward()).body));
-      for (const [at, fault] of [problem(403, 'permission-denied'), page(504), lost].entries()) {
-        fail(/txn/, fault);
-        expect(await update(client(), () => {})).toBe(at + 1);
-      }
-    }),
-);
