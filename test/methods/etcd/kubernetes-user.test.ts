@@ -28,7 +28,8 @@ describe.skipIf(version === null)(`Kubernetes ${version} as a user who is not ro
       `--trusted-ca-file=${certPath('authority.pem')}`,
       '--client-cert-auth',
     ];
-    quorate = Program.start('scripts/serve.ts', { args });
+    // The users are created through the port without TLS, which would otherwise need a token.
+    quorate = Program.start('scripts/serve.ts', { args, env: { OPEN_DEFAULT: 'true' } });
     const http = await quorate.waitForOutput(/For HTTP alone, (\S+)/);
     const perm = { permType: 'READWRITE', key: btoa('/alice/'), range_end: btoa('/alice0') };
     for (const [path, body] of [

@@ -210,7 +210,8 @@ it.skipIf(
     ...[`--cert-file=${certPath('server.pem')}`, `--key-file=${certPath('server.key')}`],
     `--trusted-ca-file=${certPath('authority.pem')}`,
   ];
-  const server = Program.start('scripts/serve.ts', { args });
+  // The test reads the leader through the port without TLS, which would otherwise need a token.
+  const server = Program.start('scripts/serve.ts', { args, env: { OPEN_DEFAULT: 'true' } });
   onTestFinished(async () => void (await server.stop('SIGTERM')), 60_000);
   const host = await server.waitForOutput(/listening on https:..(\S+)/);
   const plainUrl = await server.waitForOutput(/alone, (\S+)/);
