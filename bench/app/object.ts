@@ -128,7 +128,8 @@ export class EmulatedObject {
       this.busyUntil = this.world.now + threadMs.request;
       this.depth = depth;
       this.onEvent();
-      this.instance ??= this.create(this.state);
+      // As on Cloudflare, each instance has a context of its own.
+      this.instance ??= this.create({ ...this.state });
       return event(this.instance);
     };
     return new Promise<T>((resolve) => {
