@@ -235,6 +235,15 @@ describe('packed responses', () => {
     expect(machine.machine.responses.surplus).toBeGreaterThan(0);
   });
 
+  test('are found if they were saved after their filter was built', () => {
+    const machine = new Machine();
+    machine.apply(...range(400).map((n) => once(n)));
+    // These fit into the index's spare room, and are enough searches to build the filter.
+    const later = range(40).map((n) => once(400 + n));
+    const results = later.flatMap((command) => machine.apply(command));
+    expect(machine.apply(...later)).toEqual(results);
+  });
+
   test('have an index that the memory budget counts, and can drop', () => {
     const machine = new Machine();
     const [result] = machine.apply(...range(200).map((n) => once(n)));

@@ -23,7 +23,7 @@ export const deploymentMutants: readonly Mutant[] = [
     within: 'addRevision',
     find: "tenant.startsWith('_')",
     replace: 'false',
-    foundBy,
+    foundBy: 'names its tenant once that has replaced the first one',
   },
   {
     bug: 'in a simulated deployment, a token client gets 404 during a replacement',
@@ -128,7 +128,7 @@ export const deploymentMutants: readonly Mutant[] = [
     within: 'stateOfPurged',
     find: 'id === firstIdOf(name)',
     replace: 'false',
-    foundBy: 'restore of a lost deployment',
+    foundBy: 'keeps its ID, although a client has read the name',
   },
   {
     bug: 'with lost nodes, a restore waits for more voters than nodes',
