@@ -4,13 +4,10 @@
  *
  * A hold only changes the order of writes that have not been proposed. The commit's comparisons still decide.
  */
-import { CommandSchema } from '../../common/gen/command_pb.js';
-import { tryDecode } from '../../common/wire/try-decode.ts';
-import { needsOfCommand } from '../../kv/commands/table.ts';
 import { type Bounds, overlaps } from '../../kv/common/bounds.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Clock } from '../platform.ts';
-import { rangesOf } from '../queues/pending-writes.ts';
+import { rangesWrittenBy } from '../queues/pending-writes.ts';
 
 /** A write waits for at most this long, and for at most this share of its remaining time. */
 const heldMsMax = 1_000;
@@ -75,9 +72,6 @@ export class WriteHolds {
 }
 
 function touches(write: Write, ranges: readonly Bounds[]): boolean {
-  write.ranges ??= rangesOf(
-    needsOfCommand(tryDecode(CommandSchema, write.command) ?? undefined),
-    'write',
-  );
+  write.ranges ??= rangesWrittenBy(write.command);
   return write.ranges.some((written) => ranges.some((range) => overlaps(range, written)));
 }

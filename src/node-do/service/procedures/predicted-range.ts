@@ -3,7 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import { type KeyValue, KeyValueSchema } from '../../../common/gen/mvcc_pb.js';
 import { RangeRequest_SortOrder as Order, type RangeRequest } from '../../../common/gen/rpc_pb.js';
 import { expiryOf } from '../../../common/keys/fixed-leases.ts';
-import { compareBytes } from '../../../common/util/bytes.ts';
+import { compareBytes, keyAfter } from '../../../common/util/bytes.ts';
 import { binaryString } from '../../../common/util/intervals.ts';
 import { boundsOf, isIn } from '../../../kv/common/bounds.ts';
 import type { ReplyBudget } from '../../../kv/state/reply.ts';
@@ -58,7 +58,7 @@ export function predictedRange(
     const [last, lastApplied] = [kvs[limit - 1], applied.kvs.at(-1)];
     if (applied.more && lastApplied && !(last && order(last, lastApplied) <= 0)) {
       const { key } = lastApplied;
-      const rest = direction < 0 ? { rangeEnd: key } : { key: Uint8Array.from([...key, 0]) };
+      const rest = direction < 0 ? { rangeEnd: key } : { key: keyAfter(key) };
       step = { ...step, ...rest, limit: BigInt(Math.max(1, unwritten.filter(isOverdue).length)) };
       continue;
     }

@@ -8,6 +8,7 @@ import {
   RequestOpSchema,
   Compare_CompareResult as Result,
 } from '../../../common/gen/rpc_pb.js';
+import { joinBytes } from '../../../common/util/bytes.ts';
 import { compareOf, putOp } from '../../txn-parts.ts';
 import { ttlMaxSeconds } from '../leases.ts';
 
@@ -22,9 +23,7 @@ export interface CompanionTouch {
 }
 
 export function touchOfCompanion(key: Uint8Array, ttlMs: number): CompanionTouch {
-  const companion = new Uint8Array(key.length + suffix.length);
-  companion.set(key);
-  companion.set(suffix, key.length);
+  const companion = joinBytes([key, suffix]);
   const value = {
     compare: [compareOf(companion, 'version', 0n, { result: Result.GREATER })],
     success: [putOp({ key: companion, ignoreValue: true })],
