@@ -11,6 +11,7 @@ import { baseOf, call } from '../../core/service.ts';
 import { Freshness, usePause } from '../../live/pause.tsx';
 import { useClock } from '../../shared/clock.ts';
 import { ConfirmButton } from '../../shared/confirm.tsx';
+import { PageLinks } from '../../shared/page-links.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
 import { Table } from '../../shared/table.tsx';
 import { count, formatRemaining, pluralize } from '../../shared/text.ts';
@@ -96,7 +97,6 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
     }
     refetch();
   };
-  const toPage = (options: Record<string, string>) => hrefOf({ ...route.value, options });
   return (
     <main class="page">
       <header class="leases-head">
@@ -163,18 +163,7 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
           ))}
         </Table>
       )}
-      <nav class="after" aria-label="Pages of leases">
-        {cursor && (
-          <a class="link" href={toPage({})}>
-            First page
-          </a>
-        )}
-        {data.next_cursor && (
-          <a class="link" href={toPage({ cursor: data.next_cursor })}>
-            Next page
-          </a>
-        )}
-      </nav>
+      <PageLinks items="leases" nextCursor={data.next_cursor} />
     </main>
   );
 }

@@ -5,7 +5,7 @@ import { useState } from 'preact/hooks';
 import type { V1 } from '../../../src/common/protocol/responses/v1.ts';
 import { displayName } from '../../core/names.ts';
 import type { PageProps } from '../../core/page-props.ts';
-import { hrefOf, navigate, route } from '../../core/route.ts';
+import { navigate, route } from '../../core/route.ts';
 import { baseOf, call } from '../../core/service.ts';
 import { isSecretText, mask, maskText } from '../../formats/secrets.ts';
 import { Freshness, usePause } from '../../live/pause.tsx';
@@ -13,6 +13,7 @@ import { Badge } from '../../shared/badge.tsx';
 import { useBusy } from '../../shared/busy.ts';
 import { Choice } from '../../shared/choice.tsx';
 import { ConfirmButton } from '../../shared/confirm.tsx';
+import { PageLinks } from '../../shared/page-links.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
 import { Table } from '../../shared/table.tsx';
 import { formatDuration, formatTimestamp, pluralize } from '../../shared/text.ts';
@@ -81,7 +82,6 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
     refetch();
   };
   const held = data.held === 'all' ? 'calls' : 'tasks';
-  const toPage = (options: Record<string, string>) => hrefOf({ ...route.value, options });
   return (
     <>
       <div class="scheduled-line">
@@ -120,18 +120,7 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
           ))}
         </Table>
       )}
-      <nav class="after" aria-label="Pages of calls">
-        {cursor && (
-          <a class="link" href={toPage({})}>
-            First page
-          </a>
-        )}
-        {data.next_cursor && (
-          <a class="link" href={toPage({ cursor: data.next_cursor })}>
-            Next page
-          </a>
-        )}
-      </nav>
+      <PageLinks items="calls" nextCursor={data.next_cursor} />
     </>
   );
 }
