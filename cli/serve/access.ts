@@ -21,9 +21,22 @@ export const hasCredentials = (env: NodeJS.ProcessEnv) => Boolean(env.API_TOKEN 
 const explicitChoice =
   'OPEN_DEFAULT=false if clients log in as etcd users, or OPEN_DEFAULT=true to give everyone full access';
 
-/** `env` has been validated. Throws if the server would be neither safe to open nor usable without a token. */
+/** The gRPC port adds QUORATE_TOKEN to every request, but a shell may have that variable only for the client commands. */
+function refuseSharedToken(env: NodeJS.ProcessEnv, { clients, certificates }: Listeners): void {
+  if (!env.QUORATE_TOKEN || env.OPEN_DEFAULT === 'true') return;
+  const exposed = clients.find(
+    ({ host, isSecure }) => !isLoopback(host) && !(isSecure && certificates !== 'none'),
+  );
+  if (exposed)
+    throw new Error(
+      `QUORATE_TOKEN is set, so every gRPC client that can reach ${bracketed(exposed.host)} would get that token's access. Unset QUORATE_TOKEN for the server. To share a token on purpose, run \`quorate bridge\` with it, or require client certificates with --trusted-ca-file`,
+    );
+}
+
+/** `env` has been validated. Throws if the server would be open by accident, or unusable without a token. */
 export function decideAccess(env: NodeJS.ProcessEnv, listeners: Listeners): Access {
   const { clients, httpOnly, advertised, certificates } = listeners;
+  refuseSharedToken(env, listeners);
   if (env.OPEN_DEFAULT) return { openDefault: env.OPEN_DEFAULT === 'true' };
   if (hasCredentials(env) || certificates === 'selectTenant') return { openDefault: false };
   const all = httpOnly ? [...clients, httpOnly] : clients;

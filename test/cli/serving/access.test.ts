@@ -41,6 +41,24 @@ describe('quorate serve', () => {
     expect(decide({ OPEN_DEFAULT: 'false' }, listeners)).toEqual({ openDefault: false });
   });
 
+  it("gives the CLI's token to no stranger's gRPC calls", () => {
+    const env = { API_TOKEN: 's', QUORATE_TOKEN: 's' };
+    for (const listeners of [
+      { clients: [at('127.0.0.1'), at('0.0.0.0')] },
+      { clients: [at('10.0.0.1', true)] },
+      { clients: [at('10.0.0.1')], httpOnly: at('10.0.0.1', true), certificates: 'admit' as const },
+    ]) {
+      for (const OPEN_DEFAULT of ['', 'false'])
+        expect(() => decide({ ...env, OPEN_DEFAULT }, listeners)).toThrow('Unset QUORATE_TOKEN');
+      expect(decide({ ...env, OPEN_DEFAULT: 'true' }, listeners)).toEqual({ openDefault: true });
+    }
+    expect(decide(env, { httpOnly: at('0.0.0.0') })).toEqual({ openDefault: false });
+    for (const certificates of ['admit', 'selectTenant'] as const)
+      expect(decide(env, { clients: [at('0.0.0.0', true)], certificates })).toEqual({
+        openDefault: false,
+      });
+  });
+
   it('is open only to the holders of a client certificate', () => {
     const tls = { clients: [at('0.0.0.0', true)], certificates: 'admit' } as const;
     expect(decide({}, tls)).toEqual({ openDefault: true, closesHttpPort: true });
