@@ -6,18 +6,28 @@ import { Readable } from 'node:stream';
 import { rootCertificates } from 'node:tls';
 import { Agent, fetch, type RequestInit } from 'undici';
 import { fileOf, framesOfChain } from '../../src/backup/chain.ts';
-import { kindOf } from '../../src/backup/destination.ts';
+import { type DestinationVariables, kindOf, s3VariablesFor } from '../../src/backup/destination.ts';
 import { withKeys } from '../../src/backup/encryption.ts';
 import type { File, Files } from '../../src/backup/files.ts';
 import { BadSnapshot, framesOf } from '../../src/backup/format.ts';
 import { keyIdOf, keysName, noKey } from '../../src/backup/keys.ts';
 import { contentOf, partBytes, saveAll } from '../../src/backup/parts.ts';
-import { isS3, S3Files, type S3Variables } from '../../src/backup/s3.ts';
+import { isS3, S3Files } from '../../src/backup/s3.ts';
 import { backupsIn, brokenChain, chainOf, partsNamed } from '../../src/backup/saved.ts';
+import type { Jurisdiction } from '../../src/common/placement/jurisdiction.ts';
 import { bucketAuthorities } from '../backup-settings.ts';
+import { prefixedVariables } from '../settings.ts';
 import { interruptedDownload, type Snapshot, saveSnapshot } from './snapshot.ts';
 
 export const backupKeys = () => process.env[keysName]?.trim() ?? '';
+
+/** Returns the environment with each destination's variable under its short name. Throws if two spellings differ. */
+export function destinationVariables(): NodeJS.ProcessEnv & DestinationVariables {
+  const names = Object.keys(process.env).flatMap(
+    (name) => /^QUORATE_((?:AWS|BACKUP_TO|BACKUP_OUTSIDE)_.+)/.exec(name)?.[1] ?? [],
+  );
+  return { ...process.env, ...prefixedVariables(process.env, names) };
+}
 
 export const hasBackupName = (name: string) => backupsIn([{ name, bytes: 0 }]).length > 0;
 
@@ -31,8 +41,8 @@ export interface Target extends Files {
 }
 
 /** Throws if the address is invalid or a variable is missing. */
-export function targetAt(address: string, variables = process.env as S3Variables): Target {
-  return kindOf(address) === 's3' ? new Bucket(address, variables) : new Directory(address);
+export function targetAt(address: string, jurisdiction: Jurisdiction | null = null): Target {
+  return kindOf(address) === 's3' ? new Bucket(address, jurisdiction) : new Directory(address);
 }
 
 /** Streams a backup with all its parts as one file. A missing backup is reported before any upload. */
@@ -41,9 +51,7 @@ export async function openBackup(path: string): Promise<Readable> {
   const directory = dirname(resolve(path));
   const [, root = '', name = posix.join(basename(directory), basename(path))] =
     /^(s3:\/\/[^/]+)\/(.+)$/.exec(path) ?? [];
-  const stored = isS3(path)
-    ? new Bucket(root, process.env as S3Variables)
-    : new OneDirectory(dirname(path));
+  const stored = isS3(path) ? new Bucket(root, null) : new OneDirectory(dirname(path));
   // A downloaded snapshot is never encrypted, and can have any name.
   const files = withKeys(stored, hasBackupName(name) ? backupKeys() : `${backupKeys()},${noKey}`);
   const found = await files.list(dirname(name) === '.' ? '' : dirname(name));
@@ -143,8 +151,9 @@ class Bucket extends S3Files implements Target {
   private readonly url: string;
   private directories: Promise<Map<string, File[]>> | undefined;
 
-  constructor(url: string, variables: S3Variables) {
-    super(url, variables, networkTrusting(bucketAuthorities(process.env)));
+  constructor(url: string, jurisdiction: Jurisdiction | null) {
+    const env = destinationVariables();
+    super(url, s3VariablesFor(jurisdiction, env), networkTrusting(bucketAuthorities(env)));
     this.url = url.replace(/\/+$/, '');
   }
 

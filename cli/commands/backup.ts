@@ -1,13 +1,7 @@
 /** `quorate tenants backup`: saves each tenant that has changed since its last backup. */
 
 import { InvalidArgumentError } from 'commander';
-import {
-  type DestinationVariables,
-  mayLeave,
-  missingDestination,
-  s3VariablesFor,
-  suffixOf,
-} from '../../src/backup/destination.ts';
+import { mayLeave, missingDestination, suffixOf } from '../../src/backup/destination.ts';
 import { withKeys } from '../../src/backup/encryption.ts';
 import type { File } from '../../src/backup/files.ts';
 import {
@@ -34,9 +28,8 @@ import type { Tenant } from '../../src/common/protocol/responses/tenant.ts';
 import type { ReportedMember, V1 } from '../../src/common/protocol/responses/v1.ts';
 import { dateMs } from '../../src/common/runtime/clock.ts';
 import { parseRule, type Rule } from '../../src/common/settings/settings.ts';
-import { backupKeys, type Target, targetAt } from './backup-target.ts';
+import { backupKeys, destinationVariables, type Target, targetAt } from './backup-target.ts';
 import type { Connection } from './connection.ts';
-import { warn } from './flags.ts';
 import { print, table } from './output.ts';
 import { adminEndpoint, type Json, requestJson } from './requests.ts';
 import { backupStatusOf } from './restore-all.ts';
@@ -59,11 +52,12 @@ export async function backUp(
   // An unset variable would put the backups into the current directory, and report success.
   if (address.trim() === '')
     throw new Error('the destination is empty; give a directory, or s3://bucket/prefix');
-  const targetOf = targetsAt(address, process.env as DestinationVariables);
+  const targetOf = targetsAt(address);
   parseKeys(backupKeys()); // Throws if the list is invalid.
-  // A warning must not hold up the backups.
-  if (backupKeys() === '' && (await backupStatusOf({ ...connection, timeoutMs: 2_000 }))?.key_id)
-    warn(`the service encrypts its backups, but this command does not; set ${keysName} here too`);
+  if (backupKeys() === '' && (await backupStatusOf(connection))?.key_id)
+    throw new Error(
+      `the service encrypts its backups, but this command has no key; set ${keysName} here too, or set it to ${noKey} to write unencrypted files`,
+    );
   const rows: Json[] = [];
   let failures = 0;
   for (const tenant of tenants) {
@@ -89,16 +83,16 @@ export async function backUp(
 }
 
 /** The returned function throws for a tenant whose jurisdiction has no destination. */
-function targetsAt(address: string, variables: DestinationVariables): (tenant: Tenant) => Target {
-  const general = targetAt(address, variables);
+function targetsAt(address: string): (tenant: Tenant) => Target {
+  const general = targetAt(address);
   const targets = new Map<Jurisdiction, Target>();
   return ({ jurisdiction }) => {
     if (!jurisdiction) return general;
+    const variables = destinationVariables();
     const own = variables[`BACKUP_TO${suffixOf(jurisdiction)}`]?.trim();
     if (!own && mayLeave(jurisdiction, variables)) return general;
     if (!own) throw new Error(missingDestination(jurisdiction));
-    const target =
-      targets.get(jurisdiction) ?? targetAt(own, s3VariablesFor(jurisdiction, variables));
+    const target = targets.get(jurisdiction) ?? targetAt(own, jurisdiction);
     targets.set(jurisdiction, target);
     return target;
   };

@@ -236,7 +236,7 @@ export function reportChecked(backups: readonly Json[]): number {
   return backups[0]?.check === 'ok' && failed === 0 ? 0 : 4;
 }
 
-/** Fetches the status of backups. Returns null on any error, because callers use it only for advice. */
+/** Fetches the status of backups. Returns null on any error, which must not prevent a backup or a listing. */
 export const backupStatusOf = (connection: Connection) =>
   requestJson<Admin['backupStatus']>(
     adminEndpoint(connection),

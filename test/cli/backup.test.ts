@@ -27,9 +27,11 @@ import { backupKey, keyIdOfFile } from '../support/backup-keys.ts';
 import { startS3 } from '../support/s3-server.ts';
 import { noIdleTimeout } from '../support/stub-service.ts';
 
+let serviceKeyId: string | undefined;
 const service = createServer(noIdleTimeout, async ({ url = '' }, response) => {
   response.setHeader('kv-revision', 200);
   if (url.endsWith('/v1/snapshot')) response.end(await encodePart([], new Uint8Array(), true));
+  else if (url.endsWith('/backups/status')) response.end(JSON.stringify({ key_id: serviceKeyId }));
   else response.end(JSON.stringify({ leader: 1, members: [{ place: 1, groupId: 'bb' }] }));
 });
 beforeAll(() => void service.listen(0, '127.0.0.1'));
@@ -40,6 +42,7 @@ let errors: string[];
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'quorate-backup-'));
   errors = [];
+  serviceKeyId = undefined;
   const spies = [
     vi.spyOn(console, 'error').mockImplementation((line) => void errors.push(line)),
     vi.spyOn(console, 'log').mockImplementation(() => {}),
@@ -105,6 +108,33 @@ it('saves a tenant with a jurisdiction only where the operator allows it', async
   expect(filesOf('bank')).toEqual([old[1], fresh]);
 });
 
+it("reads a jurisdiction's variables with the prefix QUORATE_", async () => {
+  vi.stubEnv('QUORATE_BACKUP_OUTSIDE_JURISDICTION', 'eu');
+  expect(await run([bank])).toBe(0);
+  vi.stubEnv('QUORATE_BACKUP_TO_EU', join(root, 'eu'));
+  expect(await run([bank])).toBe(0);
+  expect([filesOf('bank'), filesOf('eu/bank')]).toEqual([[fresh], [fresh]]);
+});
+
+it("reads a bucket's variables with the prefix QUORATE_, unless the short ones differ", async () => {
+  const s3 = await startS3();
+  onTestFinished(() => void s3.close());
+  for (const [name, value] of Object.entries(s3.env)) {
+    vi.stubEnv(name, undefined);
+    vi.stubEnv(`QUORATE_${name}`, value);
+  }
+  expect(await run([tenant('acme')], 's3://bucket/prefix')).toBe(0);
+  const [name = ''] = s3.objects.keys();
+  const url = `s3://bucket/${name.slice(name.indexOf('prefix/'))}`;
+  expect(await restore(url)).toEqual(Buffer.from(await encodePart([], new Uint8Array(), true)));
+
+  vi.stubEnv('AWS_ACCESS_KEY_ID', 'other');
+  const conflict = 'AWS_ACCESS_KEY_ID and QUORATE_AWS_ACCESS_KEY_ID have different values';
+  await expect(run([tenant('acme')], 's3://bucket/prefix')).rejects.toThrow(conflict);
+  await expect(restore(url)).rejects.toThrow(conflict);
+  expect(await run([tenant('acme')])).toBe(0);
+});
+
 it('refuses an unknown scheme', async () => {
   await expect(run([], 'r2://bucket')).rejects.toThrow('not a supported backup destination');
 });
@@ -114,6 +144,16 @@ const useKeys = (list: string) => vi.stubEnv('QUORATE_BACKUP_KEYS', list);
 const newestPath = () => join(root, 'acme', filesOf('acme').at(-1) as string);
 const restore = async (path: string) =>
   buffer((await openSource(path, new ProgressLine())) as AsyncIterable<Uint8Array>);
+
+it('writes no unencrypted backup of a service that encrypts, unless the key is `none`', async () => {
+  serviceKeyId = first.id;
+  useKeys('');
+  await expect(run([tenant('acme')])).rejects.toThrow('set QUORATE_BACKUP_KEYS here too');
+  expect(filesOf('.')).toEqual([]);
+  useKeys('none');
+  expect(await run([tenant('acme')])).toBe(0);
+  expect(keyIdOfFile(readFileSync(newestPath()))).toBe('none');
+});
 
 it('saves an idle tenant again under a new key, and stops if the key is lost', async () => {
   const idle = { ...tenant('acme'), usage: { revision: 200, reported_at: '2020-01-01' } } as Tenant;
