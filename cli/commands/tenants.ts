@@ -3,7 +3,6 @@
 import type { Command } from 'commander';
 import { defineExport } from './apply/define.ts';
 import { flagsOf, withConnection } from './connection.ts';
-import { warn } from './flags.ts';
 import { print, table } from './output.ts';
 import { listAll } from './requests.ts';
 import { defineAction } from './run.ts';
@@ -38,9 +37,13 @@ export function defineTenants(program: Command): void {
   const tenants = program
     .command('tenants')
     .description("manage tenants (requires the deployment's API_TOKEN or an operator token)");
+  // Whoever passes --tenant expects that the command exports or changes only that tenant.
   withConnection(tenants).hook('preAction', (_tenants, command) => {
-    if (flagsOf(command).tenant !== undefined)
-      warn(`--tenant is ignored by quorate tenants ${command.name()}`);
+    const { tenant } = flagsOf(command);
+    if (tenant !== undefined && tenant !== command.args[0])
+      command.error(
+        `error: --tenant cannot limit quorate tenants ${command.name()} to one tenant; omit the flag`,
+      );
   });
   defineList(tenants);
   defineExport(tenants);

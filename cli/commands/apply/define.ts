@@ -25,7 +25,8 @@ export function defineApply(program: Command): void {
       ),
     'quorate apply tenants.yaml --prune --dry-run',
     async (connection, file: string, flags: ApplyFlags, command: Command) => {
-      if (flagsOf(command).tenant !== undefined) warn('--tenant is ignored by quorate apply');
+      if (flagsOf(command).tenant !== undefined)
+        throw new Error('--tenant cannot limit quorate apply to one tenant; omit the flag');
       if (!flags.prune && command.getOptionValueSource('maxDeletes') === 'cli')
         warn('--max-deletes is ignored without --prune');
       return (await import('./apply.ts')).apply(connection, file, flags);

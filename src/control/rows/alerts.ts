@@ -23,7 +23,7 @@ export interface Alert {
   readonly name: string;
   /** The `webhook-id`. */
   readonly message: string;
-  /** Version 0.1.0 needs this field to retry the job. */
+  /** Version 0.12.0 rejects a row without this field. */
   readonly pauseMs: number;
   readonly atMs?: number;
   readonly before?: readonly Reason[];

@@ -252,6 +252,21 @@ describe('keys', () => {
     expect(overridden.out).toBe('1\n');
   });
 
+  it('refuses --tenant where the command would reach other tenants', async () => {
+    for (const words of [
+      ['tenants', 'usage', '--csv', '--tenant', 'acme'],
+      ['--tenant', 'acme', 'tenants', 'restore', '--all', '--replace'],
+      ['tenants', 'get', 'default', '--tenant', 'acme'],
+      ['apply', '-', '--prune', '--tenant', 'acme'],
+    ])
+      expect(await run(words)).toMatchObject({
+        code: 2,
+        out: '',
+        errors: expect.stringContaining('--tenant cannot limit'),
+      });
+    expect((await run(['tenants', 'get', 'default', '--tenant', 'default'])).code).toBe(0);
+  });
+
   it('accepts other empty and extreme values, and warns about the empty ones', async () => {
     const warned = (text: string) => ({ code: 0, errors: expect.stringContaining(text) });
     const put = ['put', 'lenient', '1', '--ttl', '31536000000ms'];
