@@ -2,6 +2,7 @@
  * Detects work that has stopped without settling. Workers drop the timers and I/O of a request that
  * has ended, and serverless platforms freeze a process between invocations. No `finally` runs then.
  */
+import { perTick } from './per-tick.ts';
 import { nowMs } from './time.ts';
 
 const beatMs = 200;
@@ -36,7 +37,7 @@ export class SharedHeartbeats {
   private readonly beforeBeat: () => void;
   /** The groups that have a timer, oldest first. */
   private readonly groups = new Set<Group>();
-  private latest: Group | undefined;
+  private readonly groupOfTick = perTick((): Group => ({ listeners: new Set() }));
 
   constructor(beforeBeat: () => void) {
     this.beforeBeat = beforeBeat;
@@ -44,11 +45,11 @@ export class SharedHeartbeats {
 
   /** Returns null if the call would need one timer too many. The heartbeat recovers from a stall when it beats again. */
   async join(onBeat: () => void): Promise<Heartbeat | null> {
-    // Clearing it afterwards would not be safe, because a request can be aborted at any point.
-    this.latest = undefined;
-    await undefined;
-    const group = this.groupOfTick();
-    if (!group) return null;
+    const group = await this.groupOfTick();
+    if (group.listeners.size === 0) {
+      if (!this.hasTimerLeft()) return null;
+      this.start(group);
+    }
     group.listeners.add(onBeat);
     return {
       stalled: () => group.beat?.stalled() === true,
@@ -61,17 +62,13 @@ export class SharedHeartbeats {
     };
   }
 
-  private groupOfTick(): Group | null {
-    if (this.latest?.listeners.size) return this.latest;
+  private hasTimerLeft(): boolean {
     // The groups of ended requests never stop.
     for (const group of this.groups) {
       if (!group.beat?.stalled()) break;
       this.groups.delete(group);
     }
-    if (this.groups.size >= sharedTimersMax) return null;
-    this.latest = { listeners: new Set() };
-    this.start(this.latest);
-    return this.latest;
+    return this.groups.size < sharedTimersMax;
   }
 
   private start(group: Group): void {

@@ -2,6 +2,7 @@
  * A Worker's request may have 10,000 timers, and every call of a burst has a deadline. The deadlines that are set in
  * one tick, and therefore by one request, share a timer.
  */
+import { perTick } from './per-tick.ts';
 import { after, nowMs } from './time.ts';
 
 interface Deadline {
@@ -42,7 +43,7 @@ class SharedTimer {
   }
 }
 
-let latest: SharedTimer | undefined;
+const timerOfTick = /* @__PURE__ */ perTick(() => new SharedTimer());
 
 /** Calls `run` at `untilMs`, or `fail` if the request has no timer left. Returns a function that cancels both. */
 export function atDeadline(
@@ -55,13 +56,10 @@ export function atDeadline(
   const deadline = { untilMs, run };
   let timer: SharedTimer | undefined;
   let isCancelled = false;
-  // Clearing it afterwards would not be safe, because a request can be aborted at any point.
-  latest = undefined;
-  Promise.resolve()
-    .then(() => {
+  timerOfTick()
+    .then((shared) => {
       if (isCancelled) return;
-      latest ??= new SharedTimer();
-      timer = latest;
+      timer = shared;
       timer.add(deadline);
     })
     .catch(fail);
