@@ -56,7 +56,13 @@ export class Item<T = string | Uint8Array | undefined> {
 
   constructor(wire: WireItem, parsed?: { readonly value: T }) {
     this.wire = wire;
-    if (parsed) Object.defineProperty(this, 'value', { value: parsed.value, enumerable: true });
+    // A framework's proxy may wrap the value only if the property is configurable.
+    if (parsed)
+      Object.defineProperty(this, 'value', {
+        value: parsed.value,
+        enumerable: true,
+        configurable: true,
+      });
     this.key = wire.key;
     this.revision = wire.mod_revision;
     this.createRevision = wire.create_revision;

@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import * as v from 'valibot';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { connect } from '../../client/index.ts';
 import { fakeService, fakeTime, hang, json, pass, type Responder, settled } from './fake.ts';
@@ -191,6 +192,17 @@ describe('with frameworks', () => {
     );
     await connect({ fetch }).get('a');
     expect(inits.map(({ cache }) => cache)).toEqual(['no-store', undefined]);
+  });
+
+  test("a schema's output works behind a Proxy that also wraps nested objects, as Vue's does", async () => {
+    const reactive = <T>(target: T): T =>
+      typeof target === 'object' && target !== null
+        ? new Proxy(target, { get: (...read) => reactive(Reflect.get(...read)) })
+        : target;
+    const { db } = inProcess();
+    await db.put('user', { name: 'Ann' });
+    const item = await db.get('user', { schema: v.object({ name: v.string() }) });
+    expect(reactive(item)?.value.name).toBe('Ann');
   });
 
   test('objects work behind a Proxy', async () => {
