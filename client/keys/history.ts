@@ -152,7 +152,7 @@ export interface WireReverted extends Omit<Reverted, 'keys'> {
 export async function revert(calls: Calls, request: Range & RevertOptions): Promise<Reverted> {
   const { at, dryRun, unchangedSince, force, timeout, signal, ...range } = request;
   refuseLostBound(range);
-  refuseEmptyBounds(range, 'revert');
+  if (!dryRun) refuseEmptyBounds(range, 'revert');
   const { restored, deleted, leased, revision, keys, warning } = await calls.json<WireReverted>({
     method: 'POST',
     path: '/v1/revert',
