@@ -61,7 +61,6 @@ import {
   checkedTxn,
   isRead,
   resultOf,
-  returnsValues,
   stepsOf,
   type Txn,
   type TxnResponse,
@@ -433,20 +432,15 @@ export class Keys {
     // A lock fences only its writes.
     if (!calls && steps.every(isRead))
       return this.calls.json({ ...request, kind: 'read', options });
-    const limits = this.calls.begin(options);
-    const write = (once: boolean | string) =>
-      this.calls.json<WireTxnResult>({ ...request, ...asWrite(once, this.fence), options: limits });
-    if (options.once !== undefined) return write(options.once);
-    if (txn.compare?.length) return write(true);
-    if (!this.calls.settings.once) return write(false);
-    return write(true).catch((error) => {
-      const isTooLarge = isCode(error, 'reply-too-large') && error.outcome === 'not-applied';
-      if (!isTooLarge || !steps.some(returnsValues)) throw error;
-      // The service stores at most 16 KiB of values for a retry. Unlike a put or a delete, an increment that is resent counts twice.
-      if (!steps.some(({ type }) => type === 'increment')) return write(false);
+    const { once = this.calls.settings.once || Boolean(txn.compare?.length) } = options;
+    try {
+      return await this.calls.json({ ...request, ...asWrite(once, this.fence), options });
+    } catch (error) {
+      if (!once || !isCode(error, 'reply-too-large')) throw error;
+      // The service stores at most 16 KiB of values for a retry.
       const message = `${error.message}; read large values in another call, or pass once: false`;
       throw new QuorateError(amended(error, { message }));
-    });
+    }
   }
 
   private routeOfTxn(calls: readonly object[] | undefined): Pick<ApiRequest, 'path' | 'binding'> {

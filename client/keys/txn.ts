@@ -168,9 +168,6 @@ export const stepsOf = (txn: Txn) => [...(txn.then ?? []), ...(txn.else ?? [])];
 
 export const isRead = ({ type }: { readonly type: string }) => type === 'get' || type === 'list';
 
-/** Whether the operation's result may contain stored keys or values. */
-export const returnsValues = (step: Part & { readonly type: string }) => isRead(step) || step.prev;
-
 /** A comparison or an operation. The API also accepts a few fields that the client's types leave out. */
 type Part = (Operation | Compare | RangeCompare) &
   Partial<Record<'encoding' | 'revision' | 'count_only' | 'prev', unknown>>;

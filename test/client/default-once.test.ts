@@ -65,7 +65,7 @@ test('a write that a browser or proxy resends is applied once', async () => {
   expect((await db.get('n'))?.json()).toBe(-30);
 });
 
-test('a response may exceed 16 KiB, unless a resend would repeat an increment', async () => {
+test('a write whose response exceeds 16 KiB is refused, instead of being sent without a key', async () => {
   const { db } = recorded();
   const value = 'x'.repeat(20_000);
   await db.put('big', value, { once: false });
@@ -77,15 +77,17 @@ test('a response may exceed 16 KiB, unless a resend would repeat an increment', 
     { type: 'list', prefix: 'big' },
     { type: 'put', key: 'big', value, prev: true },
     { type: 'delete', key: 'big', prev: true },
-  ] as const)
-    expect(JSON.stringify(await db.txn({ then: [read, put] }))).toContain(value);
-  await db.put('big', value);
-  const then = [
-    { type: 'get', key: 'big' },
-    { type: 'increment', key: 'n' },
-  ] as const;
-  await expect(db.txn({ then })).rejects.toThrow('once: false');
-  expect(await db.txn({ then }, { once: false })).toMatchObject({ results: [{}, { value: 1 }] });
+  ] as const) {
+    const then = [read, { type: 'put', key: 'done', value: 1 }] as const;
+    await db.delete('done');
+    await expect(db.txn({ then })).rejects.toMatchObject({
+      code: 'reply-too-large',
+      outcome: 'not-applied',
+      message: expect.stringContaining('once: false'),
+    });
+    expect(await db.get('done')).toBeNull();
+    expect(JSON.stringify(await db.txn({ then }, { once: false }))).toContain(value);
+  }
 });
 
 test('the response to the largest transaction of writes can be stored', async () => {
