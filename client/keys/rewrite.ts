@@ -1,7 +1,7 @@
 /**
  * Writes back a value that was read with a schema. The caller has seen only the schema's output, which may lack
  * fields or have transformed them. So the write keeps the stored form of all that the caller has not changed, and
- * fails if the schema would then read something other than what the caller has written.
+ * fails if the schema would then read something other than what the caller has written, or may have meant.
  */
 import { invalid } from '../errors.ts';
 import { parse } from '../transport/shape.ts';
@@ -32,17 +32,23 @@ export async function keepUnchanged(
     );
   const json = parse(body);
   const written = json === undefined ? body : json;
-  const merged = merge(parsed(item), await outputOf(item, schema), written, [], refuse);
+  const stored = parsed(item);
+  const merged = merge(stored, await outputOf(item, schema), written, [], refuse);
   let result = body;
   if (!isSame(merged, written)) {
     result = encodeForSchema(merged, `the value of ${item.key}`) as string;
     const outputFor = (value: string) =>
-      outputOf(new Item({ ...item.toJSON(), value, encoding: 'utf8' }), writeSchema).catch(() => {
+      outputOf(withBody(item, value), writeSchema).catch(() => {
         throw refuse(firstDifference(merged, written) ?? []);
       });
     const changed = firstDifference(await outputFor(result), await outputFor(body));
     if (changed) throw refuse(changed);
   }
+  const ambiguous = await findAmbiguousEdit({ item, schema: writeSchema }, stored, merged);
+  if (ambiguous)
+    throw invalid(
+      `cannot write ${item.key}, because the schema transforms ${fieldName(ambiguous)}, whose new value could be the schema's input or its output; read and write the key with a schema that lacks this transformation`,
+    );
   // The schema has received such a number as a string.
   const text = documentOf(item);
   const numbers = parse(text) === undefined ? [] : inexactNumbersIn(text);
@@ -50,6 +56,48 @@ export async function keepUnchanged(
   if (number === undefined) return result;
   throw invalid(
     `writing ${item.key} would turn the number ${number} into a string; read it with text(), and write a string`,
+  );
+}
+
+const withBody = (item: Item, value: string) =>
+  new Item({ ...item.toJSON(), value, encoding: 'utf8' });
+
+/**
+ * A transformation such as cents to dollars keeps the type, so an edit of its output looks like input, and would be
+ * transformed again. That is harmless only if a second run changes nothing, as with a trim.
+ */
+async function findAmbiguousEdit(
+  { item, schema }: Reading,
+  stored: unknown,
+  merged: unknown,
+): Promise<Path | undefined> {
+  const transformEdits = async (json: unknown) => {
+    const body = encodeForSchema(json, `the value of ${item.key}`) as string;
+    const { value } = await decodeItem(withBody(item, body), schema);
+    return withTransformedEdits(stored, merged, value);
+  };
+  // A put without a schema need not match the schema of the read.
+  const once = await transformEdits(merged).catch(() => merged);
+  const transformed = firstDifference(merged, once);
+  if (!transformed) return undefined;
+  return transformEdits(once).then(
+    (twice) => firstDifference(once, twice),
+    () => transformed,
+  );
+}
+
+/** Returns `written`, with `output` in place of each edited part whose output has the same type. */
+function withTransformedEdits(stored: unknown, written: unknown, output: unknown): unknown {
+  if (written === null || isSame(written, stored)) return written;
+  if (typeof written !== 'object') return typeof output === typeof written ? output : written;
+  // Elements may have moved, so they all count as edited.
+  if (Array.isArray(written))
+    return written.map((element, at) => withTransformedEdits(null, element, Object(output)[at]));
+  return Object.fromEntries(
+    Object.entries(written).map(([name, field]) => [
+      name,
+      withTransformedEdits(Object(stored)[name], field, Object(output)[name]),
+    ]),
   );
 }
 

@@ -213,6 +213,38 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     expect((await db.get('k'))?.json()).toEqual({ price: 2000, visits: 1 });
   });
 
+  test.each([
+    [2000, inUnits],
+    [0, inUnits],
+    [2000, v.pipe(v.number(), v.integer(), inUnits)],
+  ])('refuses an edit that could be input or output (%#)', async (price, field) => {
+    const { db } = inProcess();
+    await db.put('k', { item: { price } });
+    const schema = v.object({ item: v.object({ price: field }) });
+    const raise = (old: any) => ({ item: { price: old.item.price + 1 } });
+    await expect(rewrite(db, schema, raise)).rejects.toThrow('transforms the field "item.price"');
+    expect((await db.get('k'))?.json()).toEqual({ item: { price } });
+    await rewrite(db, v.object({ item: v.object({ price: v.number() }) }), raise);
+    expect((await db.get('k'))?.json()).toEqual({ item: { price: price + 1 } });
+  });
+
+  test('accepts an edit whose transformation changes the type, or can be repeated', async () => {
+    const { db } = inProcess();
+    await db.put('k', { name: ' Ann ', tags: ['C'], day: '2026-01-01' });
+    const schema = v.object({
+      name: v.pipe(v.string(), v.trim()),
+      tags: v.pipe(v.array(v.pipe(v.string(), v.toLowerCase())), v.sortItems()),
+      day: v.pipe(
+        v.string(),
+        v.isoDate(),
+        v.transform((text) => new Date(text)),
+      ),
+    });
+    const edited = { name: ' Bob ', tags: ['C', 'B', 'A'], day: '2026-01-02' };
+    await rewrite(db, schema, () => edited);
+    expect((await db.get('k'))?.json()).toEqual(edited);
+  });
+
   test('deletes a field that the caller has removed', async () => {
     const { db } = inProcess();
     await db.put('k', { email: 'a@example.com', note: 'old', visits: 0 });
