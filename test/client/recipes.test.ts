@@ -4,7 +4,7 @@ import { Hono } from 'hono';
 import * as v from 'valibot';
 import { expect, test } from 'vitest';
 import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
-import { Conflict, type Live, type LiveSnapshot } from '../../client/index.ts';
+import type { Client, Live, LiveSnapshot } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 const page = readFileSync('docs/develop/recipes.md', 'utf8');
@@ -17,7 +17,7 @@ const recipes = [...page.matchAll(/^## (.+)\n(?:[^#\n].*\n|\n)*?```js\n([\s\S]*?
 test('the page has a recipe under each heading', () => {
   expect(recipes.length).toBe(page.match(/^## /gm)?.length);
   expect(recipes.length).toBeGreaterThan(7);
-  expect(imports).toBe("import { Conflict, connect } from 'quorate-client';");
+  expect(imports).toBe("import { connect } from 'quorate-client';");
   expect(connecting).toBe("const db = connect('http://127.0.0.1:8787');");
 });
 
@@ -37,20 +37,36 @@ test('the guide has examples of the ordinary calls', () => {
   );
 });
 
+async function runRecipe(code: string, db: Client, log: (...values: unknown[]) => unknown) {
+  const script = `export async function run({ db, v, console }) {\n${code}\n}`;
+  const { run } = await import(`data:text/javascript,${encodeURIComponent(script)}`);
+  await run({ db, v, console: { log } });
+}
+
 test.each([['the first program', first] as const, ...recipes, ...guideExamples])(
   'the recipe runs and prints its documented output: %s',
   async (_, code) => {
-    const { db } = inProcess();
     const printed: string[] = [];
-    const fakeConsole = { log: (...values: unknown[]) => printed.push(values.join(' ')) };
     const expected = [...code.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, text]) => text);
-    const script = `export async function run({ db, Conflict, v, console }) {\n${code}\n}`;
-    const { run } = await import(`data:text/javascript,${encodeURIComponent(script)}`);
-    await run({ db, Conflict, v, console: fakeConsole });
+    await runRecipe(code, inProcess().db, (...values) => printed.push(values.join(' ')));
     expect(expected.length).toBeGreaterThan(0);
     expect(printed).toEqual(expected);
   },
 );
+
+test('the queue keeps a message whose worker has failed, and then gives it to one of two workers', async () => {
+  const { db } = inProcess();
+  const recipe = new Map(recipes).get('Process a queue') ?? '';
+  const crash = () => {
+    throw new Error('crashed');
+  };
+  await expect(runRecipe(recipe, db, crash)).rejects.toThrow('crashed');
+  const loop = recipe.slice(recipe.indexOf('for await'));
+  const done: unknown[] = [];
+  await Promise.all([1, 2].map(() => runRecipe(loop, db, (text) => done.push(text))));
+  expect(done).toEqual(['send mail']);
+  expect(await db.get('queue/1')).toBeNull();
+});
 
 test('the React hook in docs/develop/live.md follows its current prefix', async () => {
   const manual = readFileSync('docs/develop/live.md', 'utf8');

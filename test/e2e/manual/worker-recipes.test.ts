@@ -196,8 +196,17 @@ describe('a Workflow that holds the lock', () => {
 
 it('a job leaves a connection free for its renewals', async () => {
   await Promise.all(Array.from({ length: 20 }, (_, n) => db.put(`customers/${n}`, n)));
-  [posted.length, openMax] = [0, 0];
+  posted.splice(0, Infinity, 'no failure');
+  openMax = 0;
   expect(await (await fetch(`${url}/sync`)).text()).toBe('ok');
-  expect(new Set(posted).size).toBe(20);
+  expect(new Set(posted.slice(1)).size).toBe(20);
   expect(openMax).toBeLessThanOrEqual(5);
+});
+
+it('a job does not record a sync that has failed', async () => {
+  await db.put('customers/0', 0);
+  await db.delete('synced');
+  posted.length = 0;
+  expect(await (await fetch(`${url}/sync`)).text()).toBe('failed');
+  expect(await db.get('synced')).toBeNull();
 });
