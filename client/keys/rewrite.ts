@@ -41,7 +41,7 @@ export async function keepUnchanged(
       outputOf(withBody(item, value), writeSchema).catch(() => {
         throw refuse(firstDifference(merged, written) ?? []);
       });
-    const changed = firstDifference(await outputFor(result), await outputFor(body));
+    const changed = await compareOutputs(outputFor, result, body);
     if (changed) throw refuse(changed);
   }
   const ambiguous = await findAmbiguousEdit({ item, schema: writeSchema }, stored, merged);
@@ -71,19 +71,27 @@ async function findAmbiguousEdit(
   stored: unknown,
   merged: unknown,
 ): Promise<Path | undefined> {
-  const transformEdits = async (json: unknown) => {
-    const body = encodeForSchema(json, `the value of ${item.key}`) as string;
-    const { value } = await decodeItem(withBody(item, body), schema);
-    return withTransformedEdits(stored, merged, value);
-  };
+  const storing = (json: unknown) =>
+    withBody(item, encodeForSchema(json, `the value of ${item.key}`) as string);
+  const transformAll = async (json: unknown) => outputOf(storing(json), schema);
+  const transformEdits = async (json: unknown) =>
+    withTransformedEdits(stored, merged, (await decodeItem(storing(json), schema)).value);
   // A put without a schema need not match the schema of the read.
   const once = await transformEdits(merged).catch(() => merged);
   const transformed = firstDifference(merged, once);
   if (!transformed) return undefined;
-  return transformEdits(once).then(
-    (twice) => firstDifference(once, twice),
-    () => transformed,
-  );
+  const changeOnRepeat = (transform: typeof transformAll) =>
+    transform(merged)
+      .then((output) => compareOutputs(transform, merged, output))
+      .catch(() => transformed);
+  // The whole output keeps sorted elements intact, but it is not valid input if a field's type has changed.
+  return (await changeOnRepeat(transformAll)) && changeOnRepeat(transformEdits);
+}
+
+/** Returns where the outputs for two inputs differ, apart from what the schema generates on each run. */
+async function compareOutputs<T>(outputFor: (input: T) => Promise<unknown>, first: T, second: T) {
+  const [a, b] = [await outputFor(first), await outputFor(second)];
+  return isSame(a, b) ? undefined : firstDifference(a, b, await outputFor(first));
 }
 
 /** Returns `written`, with `output` in place of each edited part whose output has the same type. */
@@ -91,8 +99,12 @@ function withTransformedEdits(stored: unknown, written: unknown, output: unknown
   if (written === null || isSame(written, stored)) return written;
   if (typeof written !== 'object') return typeof output === typeof written ? output : written;
   // Elements may have moved, so they all count as edited.
-  if (Array.isArray(written))
-    return written.map((element, at) => withTransformedEdits(null, element, Object(output)[at]));
+  if (Array.isArray(written)) {
+    if (!Array.isArray(output)) return written;
+    return written
+      .slice(0, output.length)
+      .map((element, at) => withTransformedEdits(null, element, output[at]));
+  }
   return Object.fromEntries(
     Object.entries(written).map(([name, field]) => [
       name,
@@ -183,15 +195,23 @@ function covers(seen: unknown, stored: unknown): boolean {
   );
 }
 
-function firstDifference(a: unknown, b: unknown): Path | undefined {
-  if (a === b) return undefined;
+/** `again` is a later output for the input of `a`. It shows which parts the schema generates. */
+function firstDifference(a: unknown, b: unknown, again = a): Path | undefined {
+  if (a === b || isGenerated(a, b, again)) return undefined;
   if (!a || !b || typeof a !== 'object' || typeof b !== 'object') return [];
   if (Array.isArray(a) !== Array.isArray(b)) return [];
   for (const name of Object.keys({ ...a, ...b })) {
-    const rest = firstDifference((a as Fields)[name], (b as Fields)[name]);
+    const rest = firstDifference((a as Fields)[name], (b as Fields)[name], Object(again)[name]);
     if (rest) return [name, ...rest];
   }
   return undefined;
+}
+
+/** Recognizes a random ID or the current time, but not a number to which the schema adds the time. */
+function isGenerated(a: unknown, b: unknown, again: unknown): boolean {
+  if (a === again || typeof a !== typeof b || typeof a !== typeof again) return false;
+  if (typeof a !== 'number') return typeof a === 'string';
+  return a <= Number(b) && Number(b) <= Number(again);
 }
 
 const isSame = (a: unknown, b: unknown) => firstDifference(a, b) === undefined;

@@ -245,6 +245,57 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     expect((await db.get('k'))?.json()).toEqual(edited);
   });
 
+  const mapped = (schema: v.GenericSchema, change: (input: any) => unknown) =>
+    v.pipe(schema, v.transform(change));
+  const numbers = v.array(v.number());
+  const lastThree = mapped(numbers, (all) => all.slice(-3));
+  const events = v.array(v.object({ at: v.date(), name: v.string() }));
+
+  test.each([
+    ['keeps the last elements', lastThree, [1, 2, 3, 4]],
+    ['filters', mapped(numbers, (all) => all.filter(Boolean)), [0, 0, 1]],
+    ['joins', mapped(v.array(v.string()), (all) => all.join()), ['ab', 'cd']],
+    [
+      'sorts records',
+      mapped(events, (all) => all.toSorted((a: any, b: any) => b.at - a.at)),
+      [1, 2].map((at) => ({ at: new Date(at), name: `event ${at}` })),
+    ],
+    [
+      'shortens it beside a change of type',
+      v.object({ recent: lastThree, count: mapped(v.string(), Number) }),
+      { recent: [1, 2, 3, 4], count: '4' },
+    ],
+  ])('accepts an array whose schema %s', async (_, field, edited) => {
+    const { db } = inProcess();
+    await db.put('k', {});
+    await rewrite(db, v.object({ field: v.optional(field) }), () => ({ field: edited }));
+    expect((await db.get('k'))?.text()).toBe(JSON.stringify({ field: edited }));
+  });
+
+  let clock = 1000;
+
+  test('accepts what the schema generates on each run', async () => {
+    const { db } = inProcess();
+    await db.put('k', { hidden: 1, visits: 0 });
+    const fields = v.object({ id: v.optional(v.string(), () => crypto.randomUUID()), visits });
+    const schema = mapped(fields, (input) => ({ ...input, readAt: clock++ }));
+    await rewrite(db, schema, () => ({ visits: 1, readAt: 7 }));
+    expect((await db.get('k'))?.json()).toEqual({ hidden: 1, visits: 1, readAt: 7 });
+  });
+
+  test.each([
+    ['adds the time', mapped(v.number(), (ttl) => ttl + clock++), 5],
+    ['reverses', mapped(numbers, (all) => all.toReversed()), [1, 2]],
+    ['divides and shortens', mapped(v.array(inUnits), (all) => all.slice(-1)), [21, 22]],
+  ])('refuses an edit whose schema %s', async (_, field, edited) => {
+    const { db } = inProcess();
+    await db.put('k', {});
+    const schema = v.object({ field: v.optional(field) });
+    await expect(rewrite(db, schema, () => ({ field: edited }))).rejects.toThrow(
+      'transforms the field "field',
+    );
+  });
+
   test('deletes a field that the caller has removed', async () => {
     const { db } = inProcess();
     await db.put('k', { email: 'a@example.com', note: 'old', visits: 0 });
