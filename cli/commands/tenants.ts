@@ -40,7 +40,8 @@ export function defineTenants(program: Command): void {
   // Whoever passes --tenant expects that the command exports or changes only that tenant.
   withConnection(tenants).hook('preAction', (_tenants, command) => {
     const { tenant } = flagsOf(command);
-    if (tenant !== undefined && tenant !== command.args[0])
+    const takesTenant = ['name', 'id'].includes(command.registeredArguments[0]?.name() ?? '');
+    if (tenant !== undefined && !(takesTenant && tenant === command.args[0]))
       command.error(
         `error: --tenant cannot limit quorate tenants ${command.name()} to one tenant; omit the flag`,
       );

@@ -257,6 +257,7 @@ describe('keys', () => {
       ['tenants', 'usage', '--csv', '--tenant', 'acme'],
       ['--tenant', 'acme', 'tenants', 'restore', '--all', '--replace'],
       ['tenants', 'get', 'default', '--tenant', 'acme'],
+      ['tenants', 'backup', 'acme', '--tenant', 'acme'],
       ['apply', '-', '--prune', '--tenant', 'acme'],
     ])
       expect(await run(words)).toMatchObject({
