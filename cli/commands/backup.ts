@@ -54,7 +54,7 @@ export async function backUp(
     throw new Error('the destination is empty; give a directory, or s3://bucket/prefix');
   const targetOf = targetsAt(address);
   parseKeys(backupKeys()); // Throws if the list is invalid.
-  if (backupKeys() === '' && (await backupStatusOf(connection))?.key_id)
+  if (backupKeys() === '' && (await backupStatusOf(connection)).key_id)
     throw new Error(
       `the service encrypts its backups, but this command has no key; set ${keysName} here too, or set it to ${noKey} to write unencrypted files`,
     );

@@ -236,13 +236,8 @@ export function reportChecked(backups: readonly Json[]): number {
   return backups[0]?.check === 'ok' && failed === 0 ? 0 : 4;
 }
 
-/** Fetches the status of backups. Returns null on any error, which must not prevent a backup or a listing. */
 export const backupStatusOf = (connection: Connection) =>
-  requestJson<Admin['backupStatus']>(
-    adminEndpoint(connection),
-    'GET',
-    '/admin/backups/status',
-  ).catch(() => null);
+  requestJson<Admin['backupStatus']>(adminEndpoint(connection), 'GET', '/admin/backups/status');
 
 /** Prints the encryption key's ID and the warnings, which the list of backups cannot show. */
 export function reportStatus(status: Admin['backupStatus'] | null): void {

@@ -28,9 +28,11 @@ import { startS3 } from '../support/s3-server.ts';
 import { noIdleTimeout } from '../support/stub-service.ts';
 
 let serviceKeyId: string | undefined;
+let hasStatus: boolean;
 const service = createServer(noIdleTimeout, async ({ url = '' }, response) => {
   response.setHeader('kv-revision', 200);
   if (url.endsWith('/v1/snapshot')) response.end(await encodePart([], new Uint8Array(), true));
+  else if (url.endsWith('/backups/status') && !hasStatus) response.writeHead(500).end();
   else if (url.endsWith('/backups/status')) response.end(JSON.stringify({ key_id: serviceKeyId }));
   else response.end(JSON.stringify({ leader: 1, members: [{ place: 1, groupId: 'bb' }] }));
 });
@@ -43,6 +45,7 @@ beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'quorate-backup-'));
   errors = [];
   serviceKeyId = undefined;
+  hasStatus = true;
   const spies = [
     vi.spyOn(console, 'error').mockImplementation((line) => void errors.push(line)),
     vi.spyOn(console, 'log').mockImplementation(() => {}),
@@ -153,6 +156,15 @@ it('writes no unencrypted backup of a service that encrypts, unless the key is `
   useKeys('none');
   expect(await run([tenant('acme')])).toBe(0);
   expect(keyIdOfFile(readFileSync(newestPath()))).toBe('none');
+});
+
+it('writes no unencrypted backup if it cannot learn whether the service encrypts', async () => {
+  hasStatus = false;
+  useKeys('');
+  await expect(run([tenant('acme')])).rejects.toMatchObject({ status: 500 });
+  expect(filesOf('.')).toEqual([]);
+  useKeys('none');
+  expect(await run([tenant('acme')])).toBe(0);
 });
 
 it('saves an idle tenant again under a new key, and stops if the key is lost', async () => {

@@ -114,7 +114,8 @@ export function defineBackups(tenants: Command): void {
         'owner',
         'key_id',
       ];
-      const status = await backupStatusOf(connection);
+      // The status only adds advice to the list.
+      const status = await backupStatusOf(connection).catch(() => null);
       print(connection.isJson, { items, key_id: status?.key_id }, table(items, fields));
       if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
       if (status?.schedule?.next_round_at === null)
