@@ -276,6 +276,13 @@ withCalls('looking for a call to cancel adopts no rules', async (tenant) => {
   expect([results, await tenant.rules()]).toEqual([[false, false, false], baseRulesVersion]);
 });
 
+// The changelog and docs/operate/upgrades.md name these cases, because they prevent a rollback.
+for (const method of ['cancel', 'scheduled'] as const)
+  withCalls(`tx.${method} adopts rules 21, even if the tenant has no call`, async (tenant) => {
+    await tenant.db.transaction(async (tx) => void (await tx[method](release, 'a')));
+    expect(await tenant.rules()).toBe(21);
+  });
+
 for (const where of ['transaction', 'procedure'])
   withCalls(
     `a ${where} that reads a call commits only if the call is unchanged`,
