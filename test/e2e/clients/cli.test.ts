@@ -345,6 +345,9 @@ describe('keys', () => {
     expect(await run(back)).toMatchObject({ code: 1 });
     expect(await run(['revert', '--at', then])).toMatchObject({ code: 2 });
     expect(await run(['revert', '--all', '--at', then, '--dry-run'])).toMatchObject({ code: 0 });
+    const emptyPrefix = ['revert', '--prefix', '', '--at', then];
+    expect(await run([...emptyPrefix, '--dry-run'])).toMatchObject({ code: 0 });
+    expect(await run(emptyPrefix)).toMatchObject({ code: 2 });
     const headers = { authorization: 'Bearer sesame' };
     await fetch(`${server.url}/v1/kv/back%2Fz%FF`, { method: 'PUT', headers, body: 'x' });
     const binary = ['revert', '--prefix', 'back/z', '--at', then, '--dry-run'];
