@@ -46,7 +46,11 @@ it('the last release keeps the data and calls of a tenant that it cannot serve',
 
     stage = upgraded;
     await server.restart();
-    const calls = async () => (await Array.fromAsync(db.scheduled.list())).map(({ id }) => id);
+    const calls = async () => {
+      const ids: string[] = [];
+      for await (const { id } of db.scheduled.list()) ids.push(id);
+      return ids;
+    };
     await expect.poll(calls).toEqual(['later']);
     const { items } = await db.list({ start: '\0' });
     expect(Object.fromEntries(items.map((item) => [item.key, item.text()]))).toEqual({
