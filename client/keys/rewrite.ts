@@ -67,25 +67,48 @@ const withBody = (item: Item, value: string) =>
  * transformed again. That is harmless only if a second run changes nothing, as with a trim.
  */
 async function findAmbiguousEdit(
-  { item, schema }: Reading,
+  reading: Reading,
   stored: unknown,
   merged: unknown,
 ): Promise<Path | undefined> {
+  const { once, changed } = await transformTwice(reading, stored, merged);
+  if (changed || isSame(merged, once)) return changed;
+  // Rounded dollars seem repeatable for a small amount, which becomes 0, so larger amounts are tried too.
+  for (const factor of [1e3, 1e6]) {
+    const larger = await transformTwice(reading, merged, scaled(merged, once, factor));
+    if (larger.changed) return larger.changed;
+  }
+  return undefined;
+}
+
+/** Returns `written` after one transformation of its edits, and where a second one changes it again. */
+async function transformTwice({ item, schema }: Reading, stored: unknown, written: unknown) {
   const storing = (json: unknown) =>
     withBody(item, encodeForSchema(json, `the value of ${item.key}`) as string);
   const transformAll = async (json: unknown) => outputOf(storing(json), schema);
   const transformEdits = async (json: unknown) =>
-    withTransformedEdits(stored, merged, (await decodeItem(storing(json), schema)).value);
+    withTransformedEdits(stored, written, (await decodeItem(storing(json), schema)).value);
   // A put without a schema need not match the schema of the read.
-  const once = await transformEdits(merged).catch(() => merged);
-  const transformed = firstDifference(merged, once);
-  if (!transformed) return undefined;
+  const once = await transformEdits(written).catch(() => written);
+  const transformed = firstDifference(written, once);
   const changeOnRepeat = (transform: typeof transformAll) =>
-    transform(merged)
-      .then((output) => compareOutputs(transform, merged, output))
+    transform(written)
+      .then((output) => compareOutputs(transform, written, output))
       .catch(() => transformed);
   // The whole output keeps sorted elements intact, but it is not valid input if a field's type has changed.
-  return (await changeOnRepeat(transformAll)) && changeOnRepeat(transformEdits);
+  const changed =
+    transformed && (await changeOnRepeat(transformAll)) && (await changeOnRepeat(transformEdits));
+  return { once, changed };
+}
+
+/** Multiplies each number of `written` that `output` has turned into 0. */
+function scaled(written: unknown, output: unknown, factor: number): unknown {
+  if (typeof written === 'number') return output === 0 ? written * factor : written;
+  if (!written || typeof written !== 'object') return written;
+  const parts = Object.entries(written).map(
+    ([name, part]) => [name, scaled(part, Object(output)[name], factor)] as const,
+  );
+  return Array.isArray(written) ? parts.map(([, part]) => part) : Object.fromEntries(parts);
 }
 
 /** Returns where the outputs for two inputs differ, apart from what the schema generates on each run. */

@@ -217,6 +217,8 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     [2000, inUnits],
     [0, inUnits],
     [2000, v.pipe(v.number(), v.integer(), inUnits)],
+    [2000, v.pipe(v.number(), v.maxValue(100_000), inUnits, v.transform(Math.round))],
+    [0, v.pipe(v.number(), inUnits, inUnits, v.transform(Math.floor))],
   ])('refuses an edit that could be input or output (%#)', async (price, field) => {
     const { db } = inProcess();
     await db.put('k', { item: { price } });
@@ -243,6 +245,16 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     const edited = { name: ' Bob ', tags: ['C', 'B', 'A'], day: '2026-01-02' };
     await rewrite(db, schema, () => edited);
     expect((await db.get('k'))?.json()).toEqual(edited);
+  });
+
+  test.each([
+    [v.toMinValue(0), -5],
+    [v.transform(Math.floor), 0.5],
+  ])('accepts a number that a repeatable transformation turns into 0 (%#)', async (step, count) => {
+    const { db } = inProcess();
+    await db.put('k', { count: 1 });
+    await rewrite(db, v.object({ count: v.pipe(v.number(), step as never) }), () => ({ count }));
+    expect((await db.get('k'))?.json()).toEqual({ count });
   });
 
   const mapped = (schema: v.GenericSchema, change: (input: any) => unknown) =>
