@@ -161,11 +161,23 @@ withCalls('all functions together run four tasks at a time', async (tenant) => {
   expect(state.runs).toHaveLength(4);
 });
 
-withCalls('a postponed call runs although writes keep arriving', async (tenant) => {
+withCalls('a task that was not admitted runs later', async (tenant) => {
   admitFirst(tenant, async () => false);
   await tenant.db.transaction((tx) => tx.schedule(notify, 'a'));
   await keepWriting(tenant, 10 * second);
   expect(state.runs).toHaveLength(1);
+});
+
+withCalls('a postponed procedure runs although writes keep arriving', async (tenant) => {
+  const { db, members } = tenant;
+  const { quotaBytes } = members.settings;
+  await db.transaction((tx) => tx.schedule(release, 'a', { after: '10s' }));
+  tenant.restart({ quotaBytes: 1 });
+  await tenant.sleep(11 * second);
+  expect(await db.get('done/a')).toBeNull();
+  Object.assign(members.settings, { quotaBytes });
+  await keepWriting(tenant, 10 * second);
+  expect(await tenant.numberAt('done/a')).toBe(1);
 });
 
 withCalls('a full tenant backs off, and runs its calls once it has room', async (tenant) => {
