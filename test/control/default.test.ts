@@ -240,3 +240,25 @@ test.for(['changed', 'replaced', 'purged'])(
     expect(await writeWithoutRegistry(next, 'restored')).toBe(id);
   },
 );
+
+test.for([
+  ['PUT', '/v1/kv/b', 'new'],
+  ['DELETE', '/v1/kv/a', undefined],
+  ['POST', '/v1/increment/n', undefined],
+  // biome-ignore lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
+  ['POST', '/v1/txn', { then: [{ type: 'put', key: 'b', value: 'new' }] }],
+] as const)(
+  'after `default` is replaced, a new router accepts a new token for an idempotent %s %s',
+  async ([method, path, body]) => {
+    const site = await withData();
+    await site.must('DELETE', admin);
+    await site.must('PUT', '/v1/kv/a', 'new');
+    const { token } = await site.must('POST', '/v1/tokens', { scope: 'write' });
+    beginIsolate();
+    const headers = { authorization: `Bearer ${token}`, 'idempotency-key': '"first"' };
+    const response = await site.world.settle(
+      site.fetch(path, { method, headers, body: JSON.stringify(body) }),
+    );
+    expect([200, 201]).toContain(response?.status);
+  },
+);

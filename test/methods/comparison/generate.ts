@@ -131,6 +131,7 @@ const crossings: readonly Crossing[] = [
 /** Every sample includes these scenarios, because few others check the same guarantees. */
 const pinned = [
   'put,fault=503',
+  'put,tenant=default,past=restored,credential=api-token,router=new',
   'put-once,timeout=call-2s,fault=lost-response',
   'list,size=large',
   'lease,fault=404,step=3',
