@@ -16,4 +16,24 @@ export const accepted: readonly Accepted[] = [
     reason:
       'A router with an old ID no longer refuses the first request. All requests are transactions, so the fault strikes the next one.',
   },
+  {
+    when: 'increment|*,past=restored|name-reused,router=stale,fault=lost-response|stall|stalled-body|502|503,lasts=route|always',
+    symptom: /^the state has/,
+    reason:
+      'A router with an old ID refuses the first attempt, and every response is lost. The outcome is unknown in both builds, but `once` now lets the client retry.',
+  },
+  {
+    when: 'lock-handle,fault=stall|stalled-body|lost-response,lasts=route|always',
+    example: 'rival=yes,step=5',
+    symptom: /^the state has nothing instead of locks\//,
+    reason:
+      'With `once`, the client retries a write until its timeout, by which time the lock has expired.',
+  },
+  {
+    when: 'unstorage-writes,credential=jwt-users|api-tokens,fault=stalled-body|stall',
+    example: 'step=2',
+    symptom: /^\[\] became/,
+    reason:
+      "A watch reconnects when the token's user changes, so it gets the events that its stalled stream has withheld.",
+  },
 ];
