@@ -36,4 +36,10 @@ export const accepted: readonly Accepted[] = [
     reason:
       "A watch reconnects when the token's user changes, so it gets the events that its stalled stream has withheld.",
   },
+  {
+    when: 'put|*,tenant=default,past=restored|name-reused,credential=api-token|api-tokens,router=stale|new,versions=old-worker',
+    symptom: /became unauthenticated/,
+    reason:
+      'The replaced `default` of 0.12.0 refuses an idempotent write with a newer token, and `once` is now the default.',
+  },
 ];
