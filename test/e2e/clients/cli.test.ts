@@ -186,10 +186,13 @@ describe('keys', () => {
     await run(['put', 'once/large', '--no-once'], 'x'.repeat(20_000));
     const read = { type: 'get', key: 'once/large' };
     const txnWith = (write: object) => `{"then":${JSON.stringify([write, read])}}`;
-    const counting = txnWith({ type: 'increment', key: 'once/count' });
-    expect((await run(['txn'], counting)).errors).toContain('pass --no-once');
-    expect((await run(['txn', '--no-once'], counting)).code).toBe(0);
-    expect((await run(['txn'], txnWith({ type: 'put', key: 'once/a', value: '' }))).code).toBe(0);
+    for (const write of [
+      { type: 'increment', key: 'once/count' },
+      { type: 'put', key: 'once/a', value: '' },
+    ]) {
+      expect((await run(['txn'], txnWith(write))).errors).toContain('pass --no-once');
+      expect((await run(['txn', '--no-once'], txnWith(write))).code).toBe(0);
+    }
     expect((await run(['increment', 'once/count', '--no-once'])).out).toBe('2\n');
     expect((await run(['touch', 'once/count', '--ttl', '1h', '--no-once'])).code).toBe(0);
     expect((await run(['del', '--prefix', 'once/', '--no-once'])).out).toBe('3\n');
