@@ -42,4 +42,26 @@ export const accepted: readonly Accepted[] = [
     reason:
       'The replaced `default` of 0.12.0 refuses an idempotent write with a newer token, and `once` is now the default.',
   },
+  {
+    when: 'http-once|*,tenant=default,past=restored|name-reused,credential=api-tokens|api-token|logins,router=stale|new',
+    example: 'client=new',
+    symptom: /unauthenticated \([\w-]+\) became /,
+    reason:
+      'A replaced `default` now reports its deletion instead of refusing a newer token, so the write gets further.',
+  },
+  {
+    when: 'touch|*,tenant=default,past=name-reused|restored,credential=jwt-users|jwts',
+    example: 'fault=stall',
+    symptom: /\(unknown\) became unauthenticated \(unknown\)/,
+    reason:
+      'Both builds reject a JWT with a generated ID on a path without a tenant. With `once`, the client retries, and so learns of that.',
+  },
+  {
+    when: 'update,rival=yes,past=restored|name-reused,headers=dropped',
+    example:
+      'timeout=call-2s,settings=three-members,client=new,fault=lost-request,step=3,lasts=always',
+    symptom: /^the state has/,
+    reason:
+      'Both requests of `update` are now transactions, so a fault of that route strikes before the rival writes.',
+  },
 ];
