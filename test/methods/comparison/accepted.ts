@@ -57,11 +57,24 @@ export const accepted: readonly Accepted[] = [
       'Both builds reject a JWT with a generated ID on a path without a tenant. With `once`, the client retries, and so learns of that.',
   },
   {
-    when: 'update,rival=yes,past=restored|name-reused,headers=dropped',
-    example:
-      'timeout=call-2s,settings=three-members,client=new,fault=lost-request,step=3,lasts=always',
-    symptom: /^the state has/,
+    when: 'update,headers=dropped|id-dropped',
+    example: 'fault=429,step=2,lasts=route',
+    symptom: /^the state has|^a success became not-quorate/,
     reason:
-      'Both requests of `update` are now transactions, so a fault of that route strikes before the rival writes.',
+      'Behind a gateway that drops headers, `update` now sends two transactions instead of three other requests. A fault of that route, or the timeout, therefore strikes at another step.',
+  },
+  {
+    when: 'admin-erase|*,versions=old-worker,fault=stalled-body|stall|lost-response|lost-reply|502|503',
+    example: 'client=new',
+    symptom: /became tenant-exists \(unknown\)/,
+    reason:
+      'The client refuses an existing tenant, and a server of 0.12.0 cannot tell that the first attempt has created it.',
+  },
+  {
+    when: 'admin-erase,timeout=attempt-1s|call-2s,link=slow',
+    example: 'settings=three-members,client=new',
+    symptom: /became \[true,/,
+    reason:
+      'An erasure now also looks for possible copies, so with little time it returns 202 and finishes in the background.',
   },
 ];
