@@ -73,10 +73,12 @@ async function findAmbiguousEdit(
 ): Promise<Path | undefined> {
   const { once, changed } = await transformTwice(reading, stored, merged);
   if (changed || isSame(merged, once)) return changed;
-  // Rounded dollars seem repeatable for a small amount, which becomes 0, so larger amounts are tried too.
-  for (const factor of [1e3, 1e6]) {
-    const larger = await transformTwice(reading, merged, scaled(merged, once, factor));
-    if (larger.changed) return larger.changed;
+  // Rounded dollars seem repeatable for a small amount, which becomes 0 or 1, so larger amounts are tried too.
+  for (const factor of [10, 100, 1e3, 1e6]) {
+    const larger = scaled(merged, once, factor);
+    if (isSame(larger, merged)) break;
+    const probe = await transformTwice(reading, merged, larger);
+    if (probe.changed) return probe.changed;
   }
   return undefined;
 }
@@ -101,9 +103,10 @@ async function transformTwice({ item, schema }: Reading, stored: unknown, writte
   return { once, changed };
 }
 
-/** Multiplies each number of `written` that `output` has turned into 0. */
+/** Multiplies each number of `written` that is another number in `output`. */
 function scaled(written: unknown, output: unknown, factor: number): unknown {
-  if (typeof written === 'number') return output === 0 ? written * factor : written;
+  if (typeof written === 'number')
+    return typeof output === 'number' && output !== written ? written * factor : written;
   if (!written || typeof written !== 'object') return written;
   const parts = Object.entries(written).map(
     ([name, part]) => [name, scaled(part, Object(output)[name], factor)] as const,

@@ -217,7 +217,8 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     [2000, inUnits],
     [0, inUnits],
     [2000, v.pipe(v.number(), v.integer(), inUnits)],
-    [2000, v.pipe(v.number(), v.maxValue(100_000), inUnits, v.transform(Math.round))],
+    [2000, v.pipe(v.number(), v.maxValue(10_000), inUnits, v.transform(Math.round))],
+    [2000, v.pipe(v.number(), inUnits, v.transform(Math.ceil))],
     [0, v.pipe(v.number(), inUnits, inUnits, v.transform(Math.floor))],
   ])('refuses an edit that could be input or output (%#)', async (price, field) => {
     const { db } = inProcess();
@@ -249,8 +250,9 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
 
   test.each([
     [v.toMinValue(0), -5],
+    [v.toMaxValue(10), 15],
     [v.transform(Math.floor), 0.5],
-  ])('accepts a number that a repeatable transformation turns into 0 (%#)', async (step, count) => {
+  ])('accepts a number that a repeatable transformation changes (%#)', async (step, count) => {
     const { db } = inProcess();
     await db.put('k', { count: 1 });
     await rewrite(db, v.object({ count: v.pipe(v.number(), step as never) }), () => ({ count }));

@@ -57,11 +57,17 @@ export const accepted: readonly Accepted[] = [
       'Both builds reject a JWT with a generated ID on a path without a tenant. With `once`, the client retries, and so learns of that.',
   },
   {
-    when: 'update,headers=dropped|id-dropped',
-    example: 'fault=429,step=2,lasts=route',
+    when: 'update,headers=dropped|id-dropped,fault=429|lost-request,lasts=route|always',
+    example: 'step=2',
     symptom: /^the state has|^a success became not-quorate/,
     reason:
-      'Behind a gateway that drops headers, `update` now sends two transactions instead of three other requests. A fault of that route, or the timeout, therefore strikes at another step.',
+      'Both requests of `update` are now transactions, so a lasting fault of that route strikes at another step.',
+  },
+  {
+    when: 'update,headers=id-dropped|dropped,timeout=call-2s,link=slow',
+    example: 'size=large,rival=yes,tenant=default,past=name-reused,router=stale',
+    symptom: /^the state has/,
+    reason: '`update` sends other requests, so a short timeout ends it at another step.',
   },
   {
     when: 'admin-erase|*,versions=old-worker,fault=stalled-body|stall|lost-response|lost-reply|502|503',
