@@ -5,18 +5,20 @@
  */
 import { invalid } from '../errors.ts';
 import { parse } from '../transport/shape.ts';
-import { documentOf, Item, inexactNumbersIn, parsed } from './item.ts';
+import { findAmbiguousEdit } from './ambiguous-edit.ts';
+import { documentOf, inexactNumbersIn, parsed } from './item.ts';
 import { fieldName } from './json.ts';
-import type { Schema } from './schema.ts';
-import { decodeItem, encodeForSchema } from './typed.ts';
+import {
+  compareOutputs,
+  firstDifference,
+  isSame,
+  outputOf,
+  type Path,
+  type Reading,
+  withBody,
+} from './schema-output.ts';
+import { encodeForSchema } from './typed.ts';
 
-/** An item, and the schema that it was read with. */
-export interface Reading {
-  readonly item: Item;
-  readonly schema: Schema<unknown>;
-}
-
-type Path = readonly string[];
 type Fields = Record<string, unknown>;
 
 /** Returns the body to store in place of `body`, or throws `invalid-value`. `writeSchema` is that of the write. */
@@ -57,93 +59,6 @@ export async function keepUnchanged(
   throw invalid(
     `writing ${item.key} would turn the number ${number} into a string; read it with text(), and write a string`,
   );
-}
-
-const withBody = (item: Item, value: string) =>
-  new Item({ ...item.toJSON(), value, encoding: 'utf8' });
-
-/**
- * A transformation such as cents to dollars keeps the type, so an edit of its output looks like input, and would be
- * transformed again. That is harmless only if a second run changes nothing, as with a trim.
- */
-async function findAmbiguousEdit(
-  reading: Reading,
-  stored: unknown,
-  merged: unknown,
-): Promise<Path | undefined> {
-  const { once, changed } = await transformTwice(reading, stored, merged);
-  if (changed || isSame(merged, once)) return changed;
-  // Rounded dollars seem repeatable for a small amount, which becomes 0 or 1, so larger amounts are tried too.
-  for (const factor of [10, 100, 1e3, 1e6]) {
-    const larger = scaled(merged, once, factor);
-    if (isSame(larger, merged)) break;
-    const probe = await transformTwice(reading, merged, larger);
-    if (probe.changed) return probe.changed;
-  }
-  return undefined;
-}
-
-/** Returns `written` after one transformation of its edits, and where a second one changes it again. */
-async function transformTwice({ item, schema }: Reading, stored: unknown, written: unknown) {
-  const storing = (json: unknown) =>
-    withBody(item, encodeForSchema(json, `the value of ${item.key}`) as string);
-  const transformAll = async (json: unknown) => outputOf(storing(json), schema);
-  const transformEdits = async (json: unknown) =>
-    withTransformedEdits(stored, written, (await decodeItem(storing(json), schema)).value);
-  // A put without a schema need not match the schema of the read.
-  const once = await transformEdits(written).catch(() => written);
-  const transformed = firstDifference(written, once);
-  const changeOnRepeat = (transform: typeof transformAll) =>
-    transform(written)
-      .then((output) => compareOutputs(transform, written, output))
-      .catch(() => transformed);
-  // The whole output keeps sorted elements intact, but it is not valid input if a field's type has changed.
-  const changed =
-    transformed && (await changeOnRepeat(transformAll)) && (await changeOnRepeat(transformEdits));
-  return { once, changed };
-}
-
-/** Multiplies each number of `written` that is another number in `output`. */
-function scaled(written: unknown, output: unknown, factor: number): unknown {
-  if (typeof written === 'number')
-    return typeof output === 'number' && output !== written ? written * factor : written;
-  if (!written || typeof written !== 'object') return written;
-  const parts = Object.entries(written).map(
-    ([name, part]) => [name, scaled(part, Object(output)[name], factor)] as const,
-  );
-  return Array.isArray(written) ? parts.map(([, part]) => part) : Object.fromEntries(parts);
-}
-
-/** Returns where the outputs for two inputs differ, apart from what the schema generates on each run. */
-async function compareOutputs<T>(outputFor: (input: T) => Promise<unknown>, first: T, second: T) {
-  const [a, b] = [await outputFor(first), await outputFor(second)];
-  return isSame(a, b) ? undefined : firstDifference(a, b, await outputFor(first));
-}
-
-/** Returns `written`, with `output` in place of each edited part whose output has the same type. */
-function withTransformedEdits(stored: unknown, written: unknown, output: unknown): unknown {
-  if (written === null || isSame(written, stored)) return written;
-  if (typeof written !== 'object') return typeof output === typeof written ? output : written;
-  // Elements may have moved, so they all count as edited.
-  if (Array.isArray(written)) {
-    if (!Array.isArray(output)) return written;
-    return written
-      .slice(0, output.length)
-      .map((element, at) => withTransformedEdits(null, element, output[at]));
-  }
-  return Object.fromEntries(
-    Object.entries(written).map(([name, field]) => [
-      name,
-      withTransformedEdits(Object(stored)[name], field, Object(output)[name]),
-    ]),
-  );
-}
-
-/** Returns the schema's output as plain JSON. It is computed again, because the caller may have modified its own. */
-async function outputOf(item: Item, schema: Schema<unknown>): Promise<unknown> {
-  const { value } = await decodeItem(item, schema);
-  const replacer = (_: string, part: unknown) => (typeof part === 'bigint' ? String(part) : part);
-  return parse(JSON.stringify(value, replacer));
 }
 
 /** Returns `written`, with the stored form of the parts that the caller has not seen, or has left as `seen`. */
@@ -220,27 +135,6 @@ function covers(seen: unknown, stored: unknown): boolean {
     (name) => Object.hasOwn(seen, name) && covers(seen[name], stored[name]),
   );
 }
-
-/** `again` is a later output for the input of `a`. It shows which parts the schema generates. */
-function firstDifference(a: unknown, b: unknown, again = a): Path | undefined {
-  if (a === b || isGenerated(a, b, again)) return undefined;
-  if (!a || !b || typeof a !== 'object' || typeof b !== 'object') return [];
-  if (Array.isArray(a) !== Array.isArray(b)) return [];
-  for (const name of Object.keys({ ...a, ...b })) {
-    const rest = firstDifference((a as Fields)[name], (b as Fields)[name], Object(again)[name]);
-    if (rest) return [name, ...rest];
-  }
-  return undefined;
-}
-
-/** Recognizes a random ID or the current time, but not a number to which the schema adds the time. */
-function isGenerated(a: unknown, b: unknown, again: unknown): boolean {
-  if (a === again || typeof a !== typeof b || typeof a !== typeof again) return false;
-  if (typeof a !== 'number') return typeof a === 'string';
-  return a <= Number(b) && Number(b) <= Number(again);
-}
-
-const isSame = (a: unknown, b: unknown) => firstDifference(a, b) === undefined;
 
 const textOf = (json: unknown) => JSON.stringify(json);
 
