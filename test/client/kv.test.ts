@@ -1,5 +1,6 @@
+// biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
 /** How the KV wrapper coexists with other clients. test/methods/runtimes compares it with Workers KV. */
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { metadataKeyOf } from '../../client/adapters/metadata.ts';
 import { kvNamespace } from '../../client/entries/kv.ts';
 import type { Client } from '../../client/index.ts';
@@ -45,21 +46,79 @@ test.each<[string, (db: Client) => Promise<unknown>]>([
   expect(await metadata()).toEqual([null, null]);
 });
 
-test('a touch keeps the metadata, which then expires with the key', async () => {
-  const { db, kv, metadata } = open();
-  await kv.put('a', '1', { metadata: 'm', expirationTtl: 60 });
-  await db.touch('ns/a', { ttl: '1h' });
-  expect(await metadata()).toEqual(['m', 'm']);
-  const [value, companion] = await db.getMany(['ns/a', metadataKeyOf('ns/a')]);
-  expect(Number(companion?.expiresAt) - Number(value?.expiresAt)).toBe(1_000);
+const touchOf = (name: string) => ({ type: 'touch', key: `ns/${name}`, ttl: '1h' }) as const;
+const count = { type: 'increment', key: 'count', ttl: '5m' } as const;
+const never = [{ key: 'ns/a', target: 'version', value: 0 }] as const;
+
+describe.each<[string, (db: Client) => Promise<unknown>]>([
+  ['a touch', (db) => db.touch('ns/a', { ttl: '1h' })],
+  ['a touch in a txn', (db) => db.txn({ then: [touchOf('a')] })],
+  [
+    'a touch in the second branch of a txn',
+    (db) => db.txn({ compare: never, then: [touchOf('b'), count], else: [count, touchOf('a')] }),
+  ],
+  [
+    "a touch in a lock's txn",
+    (db) => db.withLock('locks/a', (lock) => lock.txn({ then: [touchOf('a')] })),
+  ],
+])('%s', (_, touch) => {
+  test('keeps the metadata, which then expires with the key', async () => {
+    const { db, kv, metadata } = open();
+    await kv.put('a', '1', { metadata: 'm', expirationTtl: 60 });
+    await touch(db);
+    expect(await metadata()).toEqual(['m', 'm']);
+    const [value, companion] = await db.getMany(['ns/a', metadataKeyOf('ns/a')]);
+    expect(Number(companion?.expiresAt) - Number(value?.expiresAt)).toBe(1_000);
+  });
+
+  test('does not revive the metadata of an earlier value', async () => {
+    const { db, kv, metadata } = open();
+    await kv.put('a', '1', { metadata: 'm' });
+    await db.put('ns/a', '2');
+    await touch(db);
+    expect(await metadata()).toEqual([null, null]);
+  });
 });
 
-test('a touch does not revive the metadata of an earlier value', async () => {
-  const { db, kv, metadata } = open();
+test('a txn with a touch has one result for each of its own steps', async () => {
+  const { db, kv } = open();
   await kv.put('a', '1', { metadata: 'm' });
-  await db.put('ns/a', '2');
-  await db.touch('ns/a', { ttl: '1h' });
-  expect(await metadata()).toEqual([null, null]);
+  const { results } = await db.txn({ then: [touchOf('a'), count, { type: 'get', key: 'ns/a' }] });
+  expect(results).toMatchObject([{ type: 'put' }, { value: 1 }, { item: { key: 'ns/a' } }]);
+});
+
+test("a txn that touches a key can also write that key's metadata", async () => {
+  const { db, kv, metadata } = open();
+  const key = metadataKeyOf('ns/a');
+  for (const [step, expected] of [
+    [{ type: 'touch', key, ttl: '2h' }, 'm'],
+    [{ type: 'delete', key }, null],
+    [{ type: 'delete', prefix: 'ns/a\0' }, null],
+  ] as const) {
+    await kv.put('a', '1', { metadata: 'm' });
+    await db.txn({ then: [touchOf('a'), step] });
+    expect(await metadata()).toEqual([expected, expected]);
+  }
+});
+
+test('in a large txn, only the touches of keys with metadata count twice', async () => {
+  const { db, kv, metadata } = open();
+  const names = ['a', ...Array.from({ length: 127 }, (_, i) => `k${i}`)];
+  for (const name of names) await kv.put(name, '1');
+  const all = names.map(touchOf);
+  expect((await db.txn({ then: all, else: all })).results).toHaveLength(128);
+
+  await kv.put('a', '1', { metadata: 'm' });
+  const most = all.slice(0, 126);
+  expect((await db.txn({ compare: never, then: most, else: most })).results).toHaveLength(126);
+  expect(await metadata()).toEqual(['m', 'm']);
+
+  const { revision } = db;
+  await expect(db.txn({ then: all })).rejects.toMatchObject({
+    code: 'txn-too-large',
+    message: expect.stringContaining('metadata counts twice'),
+  });
+  expect((await db.get('ns/a'))?.revision).toBe(revision);
 });
 
 test('a revert restores metadata only to the value that had it', async () => {
