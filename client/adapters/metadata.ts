@@ -4,8 +4,8 @@
  * and reverts that apply to a prefix cover both.
  *
  * Only a touch maintains the companion (src/router/rest/keys/metadata.ts), so it counts only if it is not
- * older than the value. A revert or a copy can rewrite an outdated companion, so it also records the value's
- * size and checksum.
+ * older than the value. A touch, a revert or a copy can rewrite an outdated companion, so it also records the
+ * value's size and checksum. A list reads only the start of a large value, which has a checksum of its own.
  */
 import type { Item, Operation } from '../index.ts';
 
@@ -14,6 +14,9 @@ const suffix = '\0metadata';
 export const metadataBytesMax = 1_024;
 /** The two keys expire in separate revisions, and the value must go first. */
 const companionOutlivesMs = 1_000;
+
+/** The binding's `list` reads at least this much of each value. */
+const headBytes = metadataBytesMax;
 
 export const metadataKeyOf = (key: string): string => key + suffix;
 export const isMetadataKey = (key: string): boolean => key.endsWith(suffix);
@@ -33,14 +36,20 @@ export function writesOf({ key, value, metadata, expiresInMs }: Entry): [Operati
   const put = { type: 'put', key, value, ttl: ttlPlus(0) } as const;
   if (metadata === undefined || metadata === null)
     return [put, { type: 'delete', key: metadataKeyOf(key) }];
-  const record = JSON.stringify({ metadata, size: value.length, checksum: checksumOf(value) });
+  const head = value.length > headBytes ? headChecksumOf(value) : undefined;
+  const record = JSON.stringify({
+    metadata,
+    size: value.length,
+    checksum: checksumOf(value),
+    head,
+  });
   const ttl = ttlPlus(companionOutlivesMs);
   return [put, { type: 'put', key: metadataKeyOf(key), value: record, ttl }];
 }
 
 /**
  * Returns the item's metadata, or null. Read both items at one revision. If `valueBytes` has truncated
- * the value, its checksum is not verified.
+ * the value, its start is verified at most.
  */
 export function metadataOf(
   item: Pick<Item, 'revision' | 'size' | 'bytes'>,
@@ -48,15 +57,20 @@ export function metadataOf(
 ): unknown {
   if (!companion || companion.revision < item.revision) return null;
   try {
-    const { metadata = null, size, checksum } = JSON.parse(companion.text());
+    const { metadata = null, size, checksum, head } = JSON.parse(companion.text());
     if (size !== item.size) return null;
     const { bytes } = item;
-    return bytes.length < size || checksum === checksumOf(bytes) ? metadata : null;
+    if (bytes.length === size) return checksum === checksumOf(bytes) ? metadata : null;
+    // Versions before 0.13.0 stored no `head`.
+    if (head === undefined || bytes.length < headBytes) return metadata;
+    return head === headChecksumOf(bytes) ? metadata : null;
   } catch {
     // Another client has overwritten the companion.
     return null;
   }
 }
+
+const headChecksumOf = (bytes: Uint8Array) => checksumOf(bytes.subarray(0, headBytes));
 
 /** 32-bit FNV-1a. Browsers have no `crypto.subtle` on pages that are served over plain HTTP. */
 function checksumOf(bytes: Uint8Array): number {

@@ -71,13 +71,17 @@ describe.each<[string, (db: Client) => Promise<unknown>]>([
     expect(Number(companion?.expiresAt) - Number(value?.expiresAt)).toBe(1_000);
   });
 
-  test('does not revive the metadata of an earlier value', async () => {
-    const { db, kv, metadata } = open();
-    await kv.put('a', '1', { metadata: 'm' });
-    await db.put('ns/a', '2');
-    await touch(db);
-    expect(await metadata()).toEqual([null, null]);
-  });
+  test.each([1, 5_000])(
+    'does not revive the metadata of an earlier value of %i bytes',
+    async (size) => {
+      const { db, kv, metadata } = open();
+      await kv.put('a', 'x'.repeat(size), { metadata: 'm' });
+      expect(await metadata()).toEqual(['m', 'm']);
+      await db.put('ns/a', 'y'.repeat(size));
+      await touch(db);
+      expect(await metadata()).toEqual([null, null]);
+    },
+  );
 });
 
 test('a txn with a touch has one result for each of its own steps', async () => {
@@ -101,24 +105,30 @@ test("a txn that touches a key can also write that key's metadata", async () => 
   }
 });
 
-test('in a large txn, only the touches of keys with metadata count twice', async () => {
-  const { db, kv, metadata } = open();
-  const names = ['a', ...Array.from({ length: 127 }, (_, i) => `k${i}`)];
-  for (const name of names) await kv.put(name, '1');
-  const all = names.map(touchOf);
-  expect((await db.txn({ then: all, else: all })).results).toHaveLength(128);
+describe('a txn without room for the metadata', () => {
+  const names = ['a', ...Array.from({ length: 126 }, (_, i) => `k${i}`)];
+  const then = [...names.map(touchOf), count];
 
-  await kv.put('a', '1', { metadata: 'm' });
-  const most = all.slice(0, 126);
-  expect((await db.txn({ compare: never, then: most, else: most })).results).toHaveLength(126);
-  expect(await metadata()).toEqual(['m', 'm']);
+  async function prepared() {
+    const connection = open();
+    for (const name of names) await connection.kv.put(name, '1', { metadata: 'm' });
+    return connection;
+  }
 
-  const { revision } = db;
-  await expect(db.txn({ then: all })).rejects.toMatchObject({
-    code: 'txn-too-large',
-    message: expect.stringContaining('metadata counts twice'),
+  test('keeps the metadata of every key', async () => {
+    const { db, kv } = await prepared();
+    expect((await db.txn({ compare: never, else: then })).results).toHaveLength(128);
+    expect((await kv.list()).keys.map(({ metadata }) => metadata)).toEqual(names.map(() => 'm'));
   });
-  expect((await db.get('ns/a'))?.revision).toBe(revision);
+
+  test('returns its first response to a retry, which leaves later values alone', async () => {
+    const { db, kv } = await prepared();
+    const first = await db.txn({ then }, { once: 'renewal' });
+    await kv.put('a', '2', { metadata: 'n' });
+    expect(await db.txn({ then }, { once: 'renewal' })).toMatchObject({ revision: first.revision });
+    expect((await db.get(metadataKeyOf('ns/a')))?.expiresAt).toBeFalsy();
+    expect((await db.get('count'))?.text()).toBe('1');
+  });
 });
 
 test('a revert restores metadata only to the value that had it', async () => {

@@ -1,35 +1,77 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
-/** A touch also renews the key that holds Workers KV's metadata, which a role may not grant. */
-import { expect, test } from 'vitest';
+/** A touch also renews the key that holds Workers KV's metadata, which may not fit, or be granted. */
+import { beforeEach, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
 import { createRouter } from '../../../src/router/app.ts';
 import { addRole, addUser, allow, enable, grantRole } from '../../kv/auth/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
-import { fakeMembers } from '../support/members.ts';
+import { failure, fakeMembers, type Script } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 
-const txnOf = (key: string) => ({ then: [{ type: 'touch', key, ttl: '1h' }] });
+const app = createRouter();
+const touchOf = (key: string) => ({ type: 'touch', key, ttl: '1h' });
+const ann = { 'quorate-user': 'ann' };
+const once = { 'idempotency-key': 'a' };
+let leader: RealLeader;
+let script: Script;
+let env: ReturnType<typeof fakeMembers>['env'];
+
+beforeEach(() => {
+  beginIsolate();
+  leader = new RealLeader();
+  script = leader.script;
+  ({ env } = fakeMembers((sent) => script(sent), { API_TOKEN: 's3cret' }));
+});
+
+async function post(path: string, body: object, more = {}) {
+  const headers = { authorization: 'Bearer s3cret', ...more };
+  return app.request(`/v1/${path}`, { method: 'POST', headers, body: JSON.stringify(body) }, env);
+}
+
+const put = (keys: string[]) =>
+  post('txn', { then: keys.map((key) => ({ type: 'put', key, value: '1' })) });
+
+async function hasDeadline(key: string): Promise<boolean> {
+  const response = await post('txn', { then: [{ type: 'get', key }] });
+  return (await response.text()).includes('"expires_at":"');
+}
+
+async function grantToAnn(...grants: Uint8Array[]): Promise<void> {
+  for (const name of ['root', 'ann'])
+    await leader.apply([addUser(name), addRole(name), grantRole(name, name)]);
+  await leader.apply([...grants, enable]);
+}
 
 test.each<[string, (key: string) => [string, object]]>([
   ['alone', (key) => [`touch/${key}`, { ttl: '1h' }]],
-  ['in a transaction', (key) => ['txn', txnOf(key)]],
+  ['in a transaction', (key) => ['txn', { then: [touchOf(key)] }]],
 ])('a touch %s needs permission only for its own key', async (_, touch) => {
-  beginIsolate();
-  const leader = new RealLeader();
-  const { env } = fakeMembers((sent) => leader.script(sent), { API_TOKEN: 's3cret' });
-  const app = createRouter();
-  const send = async (method: string, path: string, body: object, more = {}) => {
-    const headers = { authorization: 'Bearer s3cret', ...more };
-    const init = { method, headers, body: JSON.stringify(body) };
-    return (await app.request(`/v1/${path}`, init, env)).status;
-  };
-  for (const key of ['x', 'y']) await send('PUT', `kv/${key}`, {});
-  for (const name of ['root', 'ann'])
-    await leader.apply([addUser(name), addRole(name), grantRole(name, name)]);
-  await leader.apply([allow('ann', Type.READWRITE, 'x'), enable]);
+  await put(['x', 'y']);
+  await grantToAnn(allow('ann', Type.READWRITE, 'x'));
+  expect((await post(...touch('x'), ann)).status).toBe(200);
+  expect((await post(...touch('x'), { ...ann, ...once })).status).toBe(200);
+  expect((await post(...touch('y'), ann)).status).toBe(403);
+});
 
-  const ann = { 'quorate-user': 'ann' };
-  expect(await send('POST', ...touch('x'), ann)).toBe(200);
-  expect(await send('POST', ...touch('x'), { ...ann, 'idempotency-key': 'a' })).toBe(200);
-  expect(await send('POST', ...touch('y'), ann)).toBe(403);
+test('a transaction renews all metadata that its caller may write', async () => {
+  await put(['a', 'a\0metadata', 'x', 'x\0metadata']);
+  await grantToAnn(allow('ann', Type.READWRITE, 'a', 'b'), allow('ann', Type.READWRITE, 'x'));
+  expect((await post('txn', { then: ['x', 'a'].map(touchOf) }, ann)).status).toBe(200);
+  expect(await hasDeadline('a\0metadata')).toBe(true);
+  expect(await hasDeadline('x\0metadata')).toBe(false);
+});
+
+test('a transaction that has committed is not reported as refused if its metadata is', async () => {
+  const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
+  await put([...keys, 'k0\0metadata']);
+  script = (sent) => {
+    script = () => failure('NoSpace');
+    return leader.script(sent);
+  };
+  const touch = () => post('txn', { then: keys.map(touchOf) }, once);
+  expect(await (await touch()).json()).toMatchObject({ outcome: 'unknown' });
+  script = leader.script;
+  expect([await hasDeadline('k0'), await hasDeadline('k0\0metadata')]).toEqual([true, false]);
+  expect((await touch()).status).toBe(200);
+  expect(await hasDeadline('k0\0metadata')).toBe(true);
 });

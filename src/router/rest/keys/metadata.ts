@@ -3,20 +3,20 @@
  * (client/adapters/metadata.ts). A touch keeps the value, so it renews the companion too.
  */
 import { create } from '@bufbuild/protobuf';
+import { checkNewTxn } from '../../../common/etcd/checks.ts';
 import {
+  type Compare,
   type RequestOp,
   RequestOpSchema,
   Compare_CompareResult as Result,
   TxnRequestSchema,
   TxnResponseSchema,
 } from '../../../common/gen/rpc_pb.js';
-import type { EtcdErrorName } from '../../../common/protocol/errors.ts';
-import { maxTxnOps } from '../../../common/protocol/limits.ts';
 import { joinBytes } from '../../../common/util/bytes.ts';
-import { prepareTxn } from '../../../group/prepare.ts';
+import { prepareWrite } from '../../../group/prepare.ts';
 import { type Call, sendRequest } from '../../routing/call.ts';
-import { Refusal, storeRefusal } from '../../routing/problems.ts';
-import { compareOf, putOp, readOp } from '../../txn-parts.ts';
+import { Refusal } from '../../routing/problems.ts';
+import { compareOf, putOp } from '../../txn-parts.ts';
 import { ttlMaxSeconds } from '../leases.ts';
 
 const suffix = new TextEncoder().encode('\0metadata');
@@ -25,68 +25,66 @@ const companionOutlivesMs = 1_000;
 
 export interface CompanionTouch {
   readonly type: 'companion';
+  readonly valueKey: Uint8Array;
   readonly key: Uint8Array;
-  /** Contains one put, which runs only if the companion exists. */
-  readonly op: RequestOp;
   /** In milliseconds. */
   readonly ttl: number;
 }
 
-type Send<T> = (companions: readonly CompanionTouch[]) => Promise<T>;
+export function touchOfCompanion(valueKey: Uint8Array, ttlMs: number): CompanionTouch {
+  const ttl = Math.min(ttlMs + companionOutlivesMs, ttlMaxSeconds * 1_000);
+  return { type: 'companion', valueKey, key: joinBytes([valueKey, suffix]), ttl };
+}
 
-export function touchOfCompanion(touched: Uint8Array, ttlMs: number): CompanionTouch {
-  const key = joinBytes([touched, suffix]);
+/** Contains one put, which runs only if the companion exists and the conditions hold. */
+export function companionOp({ key }: CompanionTouch, ...conditions: Compare[]): RequestOp {
   const value = {
-    compare: [compareOf(key, 'version', 0n, { result: Result.GREATER })],
+    compare: [compareOf(key, 'version', 0n, { result: Result.GREATER }), ...conditions],
     success: [putOp({ key, ignoreValue: true })],
   };
-  const op = create(RequestOpSchema, { request: { case: 'requestTxn', value } });
-  const ttl = Math.min(ttlMs + companionOutlivesMs, ttlMaxSeconds * 1_000);
-  return { type: 'companion', key, op, ttl };
+  return create(RequestOpSchema, { request: { case: 'requestTxn', value } });
 }
 
-/** Calls `send`, which adds the given companions to its write, and calls it with fewer if that write is refused. */
-export function keepingMetadata<T>(
-  call: Call,
-  companions: readonly CompanionTouch[],
-  send: Send<T>,
-): Promise<T> {
-  if (companions.length === 0) return send([]);
-  return send(companions)
-    .catch((error) => {
-      if (!isRefused(error, 'TooManyOps', 'RequestTooLarge')) throw error;
-      return sendWithExisting(call, companions, send);
-    })
-    .catch((error) => {
-      // A role may grant a single key, without its companion.
-      if (!isRefused(error, 'PermissionDenied')) throw error;
-      return send([]);
-    });
-}
+/** Companions make a request larger, and a role may grant a single key without its companion. */
+export const maySucceedWithoutCompanions = (error: unknown): boolean =>
+  error instanceof Refusal &&
+  ['TooManyOps', 'RequestTooLarge', 'PermissionDenied'].includes(error.storeError ?? '');
 
-/** Most keys have no metadata, and their touches must not take two of a transaction's operations. */
-async function sendWithExisting<T>(
+/** Renews the companions of a transaction that was refused with them, and has committed at `revision` without them. */
+export async function touchAfterwards(
   call: Call,
   companions: readonly CompanionTouch[],
-  send: Send<T>,
-): Promise<T> {
-  const existing: CompanionTouch[] = [];
-  for (let at = 0; at < companions.length; at += maxTxnOps) {
-    const part = companions.slice(at, at + maxTxnOps);
-    const success = part.map(({ key }) => readOp({ key, countOnly: true }));
-    const read = prepareTxn(create(TxnRequestSchema, { success }));
-    const { message } = await sendRequest(call, read, TxnResponseSchema);
-    const exists = message.responses.map(
-      ({ response }) => response.case === 'responseRange' && response.value.count > 0n,
-    );
-    existing.push(...part.filter((_, i) => exists[i]));
+  revision: number,
+): Promise<void> {
+  if (companions.length === 0) return;
+  try {
+    await touchInParts(call, companions, BigInt(revision));
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error;
+    // The caller must not take this for a refusal. An idempotent retry finishes the work.
+    const detail = `could not renew the Workers KV metadata of the touched keys: ${error.message}`;
+    throw new Refusal('commit-timeout', detail, { outcome: 'unknown' });
   }
-  return send(existing).catch((error) => {
-    if (existing.length === 0 || !isRefused(error, 'TooManyOps')) throw error;
-    const detail = 'a touch of a key with Workers KV metadata counts twice; split the transaction';
-    throw storeRefusal('TooManyOps', false, detail);
-  });
 }
 
-const isRefused = (error: unknown, ...names: EtcdErrorName[]) =>
-  error instanceof Refusal && names.some((name) => name === error.storeError);
+async function touchInParts(
+  call: Call,
+  companions: readonly CompanionTouch[],
+  revision: bigint,
+): Promise<void> {
+  const success = companions.map((companion) =>
+    companionOp(companion, compareOf(companion.valueKey, 'modRevision', revision)),
+  );
+  const txn = create(TxnRequestSchema, { success });
+  const ttls = companions.map(({ ttl }, put) => ({ put, ttlMs: BigInt(ttl) }));
+  const write = prepareWrite({ case: 'update', value: { txn, ttls } }, () => checkNewTxn(txn));
+  try {
+    await sendRequest(call, write, TxnResponseSchema);
+  } catch (error) {
+    if (!maySucceedWithoutCompanions(error)) throw error;
+    if (companions.length === 1) return;
+    const half = companions.length >> 1;
+    await touchInParts(call, companions.slice(0, half), revision);
+    await touchInParts(call, companions.slice(half), revision);
+  }
+}
