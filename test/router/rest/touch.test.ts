@@ -75,3 +75,16 @@ test('a transaction that has committed is not reported as refused if its metadat
   expect((await touch()).status).toBe(200);
   expect(await hasDeadline('k0\0metadata')).toBe(true);
 });
+
+test('the requests for many denied keys are few, and count once against the rate limit', async () => {
+  const keys = Array.from({ length: 40 }, (_, i) => `k${i}`);
+  await put(keys);
+  await grantToAnn(...keys.map((key) => allow('ann', Type.READWRITE, key)));
+  const areFollowUps: boolean[] = [];
+  script = (sent) => {
+    areFollowUps.push(sent.request.isFollowUp);
+    return leader.script(sent);
+  };
+  expect((await post('txn', { then: keys.map(touchOf) }, ann)).status).toBe(200);
+  expect(areFollowUps).toEqual([false, true, true, true]);
+});

@@ -47,7 +47,7 @@ export async function whoAmI(call: Call, production: boolean): Promise<Response>
   return json(me, headers);
 }
 
-function readRights(call: Call) {
+export function readRights(call: Call) {
   const query = { case: 'rights', value: {} } as const;
   return sendRequest(
     call,

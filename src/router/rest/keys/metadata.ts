@@ -17,7 +17,9 @@ import { prepareWrite } from '../../../group/prepare.ts';
 import { type Call, sendRequest } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { compareOf, putOp } from '../../txn-parts.ts';
+import { readRights } from '../access/me.ts';
 import { ttlMaxSeconds } from '../leases.ts';
+import { contains, type Interval } from './interval.ts';
 
 const suffix = new TextEncoder().encode('\0metadata');
 /** The two keys expire in separate revisions, and the value must go first. */
@@ -45,10 +47,21 @@ export function companionOp({ key }: CompanionTouch, ...conditions: Compare[]): 
   return create(RequestOpSchema, { request: { case: 'requestTxn', value } });
 }
 
-/** Companions make a request larger, and a role may grant a single key without its companion. */
-export const maySucceedWithoutCompanions = (error: unknown): boolean =>
+const isTooLarge = (error: unknown) =>
   error instanceof Refusal &&
-  ['TooManyOps', 'RequestTooLarge', 'PermissionDenied'].includes(error.storeError ?? '');
+  (error.storeError === 'TooManyOps' || error.storeError === 'RequestTooLarge');
+
+/** A role may grant a single key, without its companion. */
+const isDenied = (error: unknown) =>
+  error instanceof Refusal && error.storeError === 'PermissionDenied';
+
+/** Returns the call with which to repeat a write without its companions. Throws `error` if they cannot have caused it. */
+export function callForRepeat(call: Call, error: unknown): Call {
+  // The router refuses a large write itself, so the rate limit has not counted it yet.
+  if (isTooLarge(error)) return call;
+  if (isDenied(error)) return { ...call, isFollowUp: true };
+  throw error;
+}
 
 /** Renews the companions of a transaction that was refused with them, and has committed at `revision` without them. */
 export async function touchAfterwards(
@@ -56,9 +69,8 @@ export async function touchAfterwards(
   companions: readonly CompanionTouch[],
   revision: number,
 ): Promise<void> {
-  if (companions.length === 0) return;
   try {
-    await touchInParts(call, companions, BigInt(revision));
+    await touchInParts({ ...call, isFollowUp: true }, companions, BigInt(revision));
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
     // The caller must not take this for a refusal. An idempotent retry finishes the work.
@@ -72,6 +84,7 @@ async function touchInParts(
   companions: readonly CompanionTouch[],
   revision: bigint,
 ): Promise<void> {
+  if (companions.length === 0) return;
   const success = companions.map((companion) =>
     companionOp(companion, compareOf(companion.valueKey, 'modRevision', revision)),
   );
@@ -81,10 +94,24 @@ async function touchInParts(
   try {
     await sendRequest(call, write, TxnResponseSchema);
   } catch (error) {
-    if (!maySucceedWithoutCompanions(error)) throw error;
+    if (!isDenied(error) && !isTooLarge(error)) throw error;
     if (companions.length === 1) return;
+    if (isDenied(error)) {
+      const permitted = await permittedOf(call, companions);
+      if (permitted.length === companions.length) throw error;
+      return touchInParts(call, permitted, revision);
+    }
     const half = companions.length >> 1;
     await touchInParts(call, companions.slice(0, half), revision);
     await touchInParts(call, companions.slice(half), revision);
   }
+}
+
+async function permittedOf(call: Call, companions: readonly CompanionTouch[]) {
+  const { read, write } = (await readRights(call)).message;
+  const has = (ranges: readonly Interval[], key: Uint8Array) =>
+    ranges.some((range) => contains(range, key));
+  return companions.filter(
+    ({ key, valueKey }) => has(write, key) && has(read, key) && has(read, valueKey),
+  );
 }
