@@ -22,7 +22,17 @@ const writes: readonly Step[] = [
   ['PUT', '/v1/kv/Z%C3%BCrich%FF', '€'.repeat(50)],
   ['PUT', '/v1/kv/leased?lease=7', 'up'],
   ['PUT', '/v1/kv/session?ttl=30m', 'ann'],
-  ['POST', '/v1/txn', { then: [{ type: 'touch', key: 'session', ttl: '1h' }] }],
+  // Without this delete, today's router would add a step that renews the metadata.
+  [
+    'POST',
+    '/v1/txn',
+    {
+      then: [
+        { type: 'touch', key: 'session', ttl: '1h' },
+        { type: 'delete', key: 'session\0metadata' },
+      ],
+    },
+  ],
   ['POST', '/v1/increment/count', { by: -3 }],
   ['POST', '/v1/increment/rate', { ttl: '1h', max: 1 }],
   [

@@ -83,4 +83,9 @@ export const accepted: readonly Accepted[] = [
     reason:
       'An erasure now also looks for possible copies, so with little time it returns 202 and finishes in the background.',
   },
+  {
+    when: 'workers-kv,size=large',
+    symptom: /^the state has (k.metadata=\{[^ ]+),"head":#\} instead of \1\}$/,
+    reason: "The metadata of a large value also has a checksum of the value's start, for lists.",
+  },
 ];
