@@ -100,7 +100,7 @@ async function offer(pool: ConnectionPool, load: Load, rate: number) {
   }
   await Promise.all(calls);
   const perSecond = (outcome: Outcome) => Math.round(counts[outcome] / (seconds / 2));
-  for (let sentMs = 0; performance.now() - sentMs > 500 && sentMs < endedMs + 60_000; ) {
+  for (let sentMs = 0; performance.now() - sentMs > 500 && sentMs < endedMs + 60_000;) {
     sentMs = performance.now();
     if ((await send(pool, load, 0)) !== 'served') await sleep(501);
   }

@@ -91,7 +91,7 @@ function read({ machine }: Member, from: string, readMs: number[]): Chunk {
 function transferSnapshot(from: Member, to: Member): Costs {
   const costs: Costs = { readMs: [], receiveMs: [], bytes: 0, residentMax: 0 };
   from.sql.transaction(() => from.machine.openSnapshot(snapshotId));
-  for (let cursor: string | null = ''; cursor !== null; ) {
+  for (let cursor: string | null = ''; cursor !== null;) {
     const chunk = read(from, cursor, costs.readMs);
     const readAt = performance.now();
     to.sql.transaction(() => {

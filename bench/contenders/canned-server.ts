@@ -2,7 +2,7 @@
  * The server process of canned.ts. It returns a fixed response to every put and get, without
  * reading the request.
  */
-import { createServer, type ServerHttp2Stream } from 'node:http2';
+import { createServer, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { encodeResponse, grpcPath } from '../load/grpc-messages.ts';
 import { keyOf, type Operation, operations, randomValue } from '../load/workload.ts';
@@ -36,7 +36,9 @@ function respond(stream: ServerHttp2Stream, path: string): void {
 }
 
 const server = createServer();
-server.on('stream', (stream, headers) => respond(stream, headers[':path'] ?? ''));
+server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) =>
+  respond(stream, headers[':path'] ?? ''),
+);
 server.listen(0, '127.0.0.1', () => {
   console.log(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
 });

@@ -51,7 +51,7 @@ export class GrpcConnection {
     this.socket = socket;
     this.authority = authority;
     socket.setNoDelay(true);
-    socket.on('data', (chunk) => this.read(chunk));
+    socket.on('data', (chunk: Buffer) => this.read(chunk));
     // The 'close' event follows, and its handler fails the calls.
     socket.on('error', () => {});
     socket.on('close', () => this.failAllCalls());

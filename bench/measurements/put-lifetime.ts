@@ -118,7 +118,7 @@ async function rowsWrittenBy(quorate: Quorate, work: () => Promise<unknown>): Pr
 
 /** Waits until the members have stopped writing, and returns their statuses. */
 async function settled(quorate: Quorate): Promise<MemberStatus[]> {
-  for (let before = await readStatuses(quorate); ; ) {
+  for (let before = await readStatuses(quorate); ;) {
     await sleep(settledMs);
     const after = await readStatuses(quorate);
     if (costsBetween(before, after).rowsWritten === 0) return after;

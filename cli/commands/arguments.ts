@@ -33,7 +33,7 @@ export function textOf(bytes: Uint8Array): string {
     return utf8.decode(bytes);
   } catch {
     let text = '';
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const character = characterAt(bytes, offset);
       text += character ?? String.fromCharCode(escapeBase + (bytes[offset] ?? 0));
       offset += character === null ? 1 : Buffer.byteLength(character);

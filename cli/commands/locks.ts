@@ -117,7 +117,7 @@ async function unlock(connection: Connection, name: string): Promise<number> {
 
 async function listLocks(connection: Connection, prefix: Key | undefined): Promise<void> {
   const locks: V1['locks']['locks'] = [];
-  for (let cursor: string | null | undefined; cursor !== null; ) {
+  for (let cursor: string | null | undefined; cursor !== null;) {
     const query = `${rangeQuery({ prefix: prefix ?? '' })}&${queryOf({ limit: 1_000, cursor })}`;
     const page = await requestJson<V1['locks']>(connection, 'GET', `/v1/locks?${query}`);
     locks.push(...page.locks);

@@ -140,7 +140,7 @@ export async function listAll<T = Json>(
 ): Promise<T[]> {
   const endpoint = { ...adminEndpoint(connection), onHeaders: warningPrinter() };
   const items: T[] = [];
-  for (let cursor: string | null = ''; cursor !== null; ) {
+  for (let cursor: string | null = ''; cursor !== null;) {
     const query = new URLSearchParams(filter);
     if (cursor !== '') query.set('cursor', cursor);
     const page: {

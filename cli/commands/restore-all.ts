@@ -98,7 +98,7 @@ async function withAllPages(
   const items = [...first.items];
   const warnings = new Set(first.warnings);
   let { incomplete = false } = first;
-  for (let cursor = first.next_cursor; cursor !== null; ) {
+  for (let cursor = first.next_cursor; cursor !== null;) {
     const page = await fetchPage(cursor);
     items.push(...page.items);
     for (const warning of page.warnings.filter((item) => !warnings.has(item))) {
@@ -152,7 +152,7 @@ async function follow(connection: Connection, first: Restore): Promise<Restore> 
   let restore = first;
   let lastLine = '';
   const pauseMs = () => restore.counts.total * pollMsPerTenant;
-  for (let dueMs = performance.now(); restore.state === 'running'; ) {
+  for (let dueMs = performance.now(); restore.state === 'running';) {
     await sleep(pollMsMin);
     if (performance.now() < dueMs) continue;
     let line: string;

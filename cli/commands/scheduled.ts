@@ -75,7 +75,7 @@ const readPage = (
 
 async function readCalls(connection: Connection, filter: Filter) {
   const calls: Page['calls'] = [];
-  for (let cursor: string | undefined; ; ) {
+  for (let cursor: string | undefined; ;) {
     const page = await readPage(connection, { ...filter, cursor });
     calls.push(...page.calls);
     if (page.next_cursor === null) return { calls, held: page.held };

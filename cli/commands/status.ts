@@ -100,7 +100,7 @@ export async function nodesOf(
 async function untilReady(connection: Connection): Promise<Report> {
   const untilMs = performance.now() + (connection.timeoutMs ?? Number.POSITIVE_INFINITY);
   const leftMs = () => Math.max(1, Math.ceil(untilMs - performance.now()));
-  for (let printed = ''; ; ) {
+  for (let printed = ''; ;) {
     const timeoutMs = Math.min(adminTimeoutMs, leftMs());
     const state = await readiness({ ...connection, timeoutMs }).catch((error: unknown) => {
       if (error instanceof QuorateError && (error.retryable || error.status >= 500))

@@ -152,7 +152,7 @@ export class BoltReader {
 
   private read(offset: number, length: number): Buffer {
     const bytes = Buffer.allocUnsafe(length);
-    for (let done = 0; done < length; ) {
+    for (let done = 0; done < length;) {
       const count = readSync(this.fd, bytes, done, length - done, offset + done);
       if (count === 0) throw truncated(offset + done);
       done += count;

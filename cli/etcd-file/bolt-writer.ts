@@ -160,7 +160,7 @@ class PageFile {
 
   private write(id: number, node: Buffer): void {
     node.writeBigUInt64LE(BigInt(id), header.id);
-    for (let done = 0; done < node.length; )
+    for (let done = 0; done < node.length;)
       done += writeSync(this.fd, node, done, node.length - done, id * this.pageBytes + done);
   }
 }

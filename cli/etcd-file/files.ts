@@ -16,7 +16,7 @@ export async function openScratchFile(directory = tmpdir()): Promise<FileHandle>
 
 /** Reads the first `bytes` of a file, or all of it if it is shorter. */
 export async function* piecesOf(file: FileHandle, bytes: number): AsyncGenerator<Buffer, void> {
-  for (let at = 0; at < bytes; ) {
+  for (let at = 0; at < bytes;) {
     const piece = Buffer.allocUnsafe(Math.min(pieceBytes, bytes - at));
     const { bytesRead } = await file.read(piece, 0, piece.length, at);
     if (bytesRead === 0) return;

@@ -62,7 +62,7 @@ function differenceOf(original?: KeyValue, copy?: KeyValue): string | null {
 
 async function* pagesOf(source: Source, revision: bigint): AsyncGenerator<KeyValue[], void> {
   let limit = page.firstKeys;
-  for (let from: Uint8Array | null = firstKey; from; ) {
+  for (let from: Uint8Array | null = firstKey; from;) {
     const found = await source.keys(from, revision, limit);
     const bytes = found.kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 1);
     limit = Math.min(page.keysMax, 8 * limit, Math.ceil((limit * page.bytes) / bytes));
@@ -75,7 +75,7 @@ async function* pagesOf(source: Source, revision: bigint): AsyncGenerator<KeyVal
 async function* eachOf(
   pages: AsyncGenerator<KeyValue[], void>,
 ): AsyncGenerator<KeyValue, undefined> {
-  for (let next = pages.next(); ; ) {
+  for (let next = pages.next(); ;) {
     const { value: kvs } = await next;
     if (!kvs) return;
     next = pages.next();

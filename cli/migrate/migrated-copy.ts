@@ -128,7 +128,7 @@ export class MigratedCopy {
   /** The TTLs of the tenant's leases, by ID. */
   async leases(): Promise<Map<bigint, bigint>> {
     const ttls = new Map<bigint, bigint>();
-    for (let value = {}, more = true; more; ) {
+    for (let value = {}, more = true; more;) {
       const page = await this.target.send({
         case: 'query',
         value: { page: { case: 'leases', value } },
@@ -146,7 +146,7 @@ export class MigratedCopy {
 
   /** All keys of the tenant in pages, in order. */
   async *keys(revision: bigint, keysOnly: boolean): AsyncGenerator<KeyValue[], void> {
-    for (let from: Uint8Array | null = firstKey; from; ) {
+    for (let from: Uint8Array | null = firstKey; from;) {
       const value = { from, revision, keysOnly };
       const page = await this.target.send({
         case: 'query',

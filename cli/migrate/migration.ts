@@ -126,7 +126,7 @@ export class Migration {
         else if (replica.revision < revision) await this.catchUp(revision, true);
         if (tick % ticksPerUpkeep === 0) await this.upkeep(false);
         await this.showLag();
-        for (const end = steadyMs() + options.tickMs; steadyMs() < end; )
+        for (const end = steadyMs() + options.tickMs; steadyMs() < end;)
           await this.applyNext(Math.max(1, Math.ceil(end - steadyMs())));
         await replica.refresh();
         if (!replica.state.migration || replica.state.migration.phase === Phase.ABORTING)
@@ -269,7 +269,7 @@ export class Migration {
     onEvents?: (events: Event[]) => void,
   ): Promise<void> {
     const { tickMs } = this.options;
-    for (let [progressAtMs, shownAtMs] = [steadyMs(), steadyMs()]; this.watchedTo < revision; ) {
+    for (let [progressAtMs, shownAtMs] = [steadyMs(), steadyMs()]; this.watchedTo < revision;) {
       const events = await this.applyNext(tickMs);
       onEvents?.(events);
       if (events.length > 0) progressAtMs = steadyMs();

@@ -83,7 +83,7 @@ export async function* changes(
   const onHeaders = (headers: Headers) => {
     tenantId = tenantIdOf(headers);
   };
-  for (let remaining = count; remaining > 0; ) {
+  for (let remaining = count; remaining > 0;) {
     const query = queryOf({ from, to, order, keys_only: keysOnly, limit, cursor });
     const path = `/v1/changes?${rangeQuery(request)}&${query}`;
     const page: WirePage = await calls.read<WirePage>(path, pageShape, request, { onHeaders });

@@ -164,7 +164,7 @@ export class Keys {
     let pass: 'first' | 'stale' | 'last' = revision ? 'last' : 'first';
     let compactions = 0;
     let tenant = new SameTenant();
-    for (let count = txnOperationsMax; items.length < keys.length; ) {
+    for (let count = txnOperationsMax; items.length < keys.length;) {
       const then = keys
         .slice(items.length, items.length + count)
         .map((key) => ({ type: 'get', key, revision }) as const);

@@ -78,7 +78,7 @@ export async function keepRenewing(
   };
   const run = async () => {
     let nextMs = sinceMs + ttlMs / 3;
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       await pause(nextMs - nowMs(), signal);
       if (signal.aborted) return;
       const sentMs = nowMs();

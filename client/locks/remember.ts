@@ -88,7 +88,7 @@ export async function remember(calls: Calls, key: Key, work: Work<unknown>, opti
     if (kept) return kept.result;
     rejected = stateOf(item).done;
   }
-  for (let revision = item?.revision ?? 0; ; ) {
+  for (let revision = item?.revision ?? 0; ;) {
     if (item && !stateOf(item).done) {
       if (nowMs() >= untilMs) throw claimHeld(item);
       item = await nextResult(calls, key, revision, msOf(claimTtl), untilMs, signal);

@@ -166,7 +166,7 @@ async function retry(
 ): Promise<unknown> {
   const { signal, [deadline]: untilMs } = limits;
   const resends = new Resends(request);
-  for (let failures = 0; ; ) {
+  for (let failures = 0; ;) {
     if (signal?.aborted) throw abortedBy(signal, resends.isUncertain);
     const openMs = circuitOpenMs(calls, request, permit);
     if (openMs > 0) {
@@ -270,7 +270,7 @@ async function hedge(
   const attempts: Promise<AttemptResult>[] = [];
   const resend = request.kind === 'once' ? { ageMs: stopwatch(), ...request } : request;
   let final: AttemptResult | undefined;
-  for (let rest = calls.settings.bases; rest.length > 0 && !final; ) {
+  for (let rest = calls.settings.bases; rest.length > 0 && !final;) {
     const base = bestOf(rest);
     rest = rest.filter((other) => other !== base);
     const next = attemptAt(calls, base, attempts.length > 0 ? resend : request, {
@@ -370,8 +370,7 @@ async function attemptAt(
 }
 
 type AttemptResult =
-  | { readonly value: unknown; readonly failure?: undefined }
-  | { readonly failure: AttemptFailure };
+  { readonly value: unknown; readonly failure?: undefined } | { readonly failure: AttemptFailure };
 
 /** Adds the token. Throws if the token or the binding is unusable, which no retry would change. */
 async function authorized(

@@ -37,7 +37,7 @@ export function pathOf(bytes: Uint8Array): string {
   const whole = textOf(bytes);
   if (whole !== null) return whole;
   let name = '';
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = [1, 2, 3, 4].find((size) => textOf(bytes.subarray(at, at + size)) !== null);
     const isWhole = length !== undefined && at + length <= bytes.length;
     name += isWhole

@@ -1,5 +1,5 @@
 /** The client's reference: its methods with their examples, and every type that they mention. */
-import type { MethodDeclaration, Node } from 'typescript/unstable/ast';
+import type { MethodDeclaration, Node } from 'typescript/ast';
 import {
   isClassDeclaration,
   isGetAccessorDeclaration,
@@ -8,7 +8,7 @@ import {
   isMethodSignatureDeclaration,
   isPropertyDeclaration,
   isPropertySignatureDeclaration,
-} from 'typescript/unstable/ast/is';
+} from 'typescript/ast/is';
 import { commentOf, type Declarations, readDeclarations } from './declarations.ts';
 import { code, table } from './markdown.ts';
 

@@ -1,14 +1,14 @@
 /** Reads the client's declarations and their doc comments with TypeScript's parser. */
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Node } from 'typescript/unstable/ast';
+import type { Node } from 'typescript/ast';
 import {
   isClassDeclaration,
   isFunctionDeclaration,
   isInterfaceDeclaration,
   isTypeAliasDeclaration,
-} from 'typescript/unstable/ast/is';
-import { API } from 'typescript/unstable/sync';
+} from 'typescript/ast/is';
+import { API } from 'typescript/sync';
 
 const root = join(import.meta.dirname, '..', '..');
 
@@ -23,7 +23,7 @@ export function readDeclarations(): Declarations {
   const byName = new Map<string, Node[]>();
   const api = new API({ cwd: root });
   try {
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
+    const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
     for (const path of globSync('client/{,!(adapters|entries)/}*.ts', {
       cwd: root,
     }))

@@ -72,7 +72,7 @@ const unencrypted = (name: string) =>
 /** Reads at least this many bytes, unless the file ends first. */
 async function take(pieces: AsyncIterator<Uint8Array>, bytesMin: number): Promise<Uint8Array[]> {
   const taken: Uint8Array[] = [];
-  for (let bytes = 0; bytes < bytesMin; ) {
+  for (let bytes = 0; bytes < bytesMin;) {
     const { done, value } = await pieces.next();
     if (done) break;
     taken.push(value);

@@ -20,7 +20,7 @@ export class R2Files implements Files {
   async list(folder: string, start = '', limit?: ListLimit): Promise<File[]> {
     const found: File[] = [];
     const prefix = folder === '' ? start : `${folder}/${start}`;
-    for (let cursor: string | undefined; ; ) {
+    for (let cursor: string | undefined; ;) {
       const options = {
         prefix,
         ...(cursor ? { cursor } : limit?.after && { startAfter: limit.after }),

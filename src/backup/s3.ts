@@ -107,7 +107,7 @@ export class S3Files implements Files {
     const requested = new Set<string>();
     // A server that ignores `start-after` returns more files than needed, but the same ones in the end.
     const from = page?.after ? `&start-after=${encodeURIComponent(prefix + page.after)}` : '';
-    for (let url = first + from; !requested.has(url); ) {
+    for (let url = first + from; !requested.has(url);) {
       requested.add(url);
       const xml = await withRetries(() => this.listPage(url));
       let lastKey = '';

@@ -63,7 +63,7 @@ export async function chooseReachable(
 ): Promise<number[]> {
   const failed: Unreachable[] = [];
   const unreachable = () => failed.filter(({ damage }) => !damage).map(({ place }) => place);
-  for (let choices = 0; choices < choicesMax; ) {
+  for (let choices = 0; choices < choicesMax;) {
     const damaged = damagedSlotsByAge(failed);
     const chosen = choose(unreachable(), damaged);
     const added = chosen.filter((slot) => ![...voters, ...learners, ...damaged].includes(slot));

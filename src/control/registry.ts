@@ -322,7 +322,7 @@ export async function* scanRows(
   pageSize = 1_000,
   options: ReadOptions = {},
 ): AsyncGenerator<Row[]> {
-  for (let next = from; ; ) {
+  for (let next = from; ;) {
     const { rows } = await readPage(context, next, end, pageSize, options);
     yield rows;
     const last = rows.at(-1);

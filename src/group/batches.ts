@@ -151,7 +151,7 @@ export class MemberBatches {
   /** A single request is sent at once, together with all that its caller adds synchronously. */
   private async gather(batch: Batch): Promise<void> {
     await undefined;
-    for (let waitMs = this.waitMsOf(batch); waitMs !== 'send' && !batch.isSent; ) {
+    for (let waitMs = this.waitMsOf(batch); waitMs !== 'send' && !batch.isSent;) {
       batch.isGathering = true;
       await pause(batch, waitMs);
       waitMs = this.waitMsOf(batch);

@@ -40,12 +40,7 @@ export interface Caller
 }
 
 type SendOptionName =
-  | 'withoutCount'
-  | 'freshness'
-  | 'via'
-  | 'replyBytesMax'
-  | 'valueBytes'
-  | 'timer';
+  'withoutCount' | 'freshness' | 'via' | 'replyBytesMax' | 'valueBytes' | 'timer';
 export type SendOptions = Partial<Pick<GroupRequest, SendOptionName>>;
 
 const hasSmallReply = ({ replyBytesBound = Number.POSITIVE_INFINITY }: Sendable) =>

@@ -19,7 +19,7 @@ export async function followSuccessors(
   checkSuccessor?: (status: GroupStatus) => void,
 ): Promise<TenantId | null> {
   const visited = new Set<TenantId>();
-  for (let next: TenantId | undefined = id; next !== undefined && !visited.has(next); ) {
+  for (let next: TenantId | undefined = id; next !== undefined && !visited.has(next);) {
     visited.add(next);
     const status = await groupStatus(env, next);
     if (next !== id) checkSuccessor?.(status);

@@ -348,8 +348,7 @@ export async function verifiedClaims(
 }
 
 type PresentedSignedToken =
-  | Pick<PresentedToken, 'kind' | 'text'>
-  | (PresentedTicket & { readonly kind: 'ticket' });
+  Pick<PresentedToken, 'kind' | 'text'> | (PresentedTicket & { readonly kind: 'ticket' });
 
 function presentedSignedToken(
   presented: PresentedCredentials,

@@ -120,7 +120,7 @@ export class Attempt {
     const reader = (this.request.clone().body as ReadableStream<Uint8Array>).getReader();
     this.reader = reader;
     const chunks: Uint8Array[] = [];
-    for (let size = 0; size <= copiedBytesMax; ) {
+    for (let size = 0; size <= copiedBytesMax;) {
       const { done, value } = await reader.read();
       if (done) {
         this.body = joinBytes(chunks);

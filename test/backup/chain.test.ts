@@ -1,7 +1,7 @@
 // @module-tag long
 /** Incremental backups: together with their predecessors, they restore the tenant's exact state. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
 import { framesOfChain } from '../../src/backup/chain.ts';
 import type { Files } from '../../src/backup/files.ts';
@@ -123,7 +123,7 @@ it('a chain of incremental backups restores the state after any sequence of oper
   let incrementalCount = 0;
   const any = fc.array(anyEvent, { minLength: 20, maxLength: 60 });
   await fc.assert(
-    fc.asyncProperty(any, async (events) => {
+    fc.property(any, async (events) => {
       beginIsolate();
       const saved = new BackupFixture();
       const [twin, model] = [new Machine(), new Model()];

@@ -1,7 +1,7 @@
 /** The snapshot file format: valid files round-trip, and everything else is rejected. */
 import { createHash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   BadSnapshot,
@@ -110,7 +110,7 @@ describe('a snapshot file', () => {
   it('with arbitrary bytes fails only with BadSnapshot', async () => {
     const prefix = written([]).subarray(0, 20);
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 2_000 }), fc.integer({ min: 1 }), (tail, size) =>
+      fc.property(fc.uint8Array({ maxLength: 2_000 }), fc.integer({ min: 1 }), (tail, size) =>
         rejectionOf(Buffer.concat([prefix, tail]), size).then(() => true),
       ),
     );

@@ -1,5 +1,10 @@
 /** Tests the gRPC load generator's client against another HTTP/2 implementation. */
-import { createServer, type Http2Server, type ServerHttp2Stream } from 'node:http2';
+import {
+  createServer,
+  type Http2Server,
+  type IncomingHttpHeaders,
+  type ServerHttp2Stream,
+} from 'node:http2';
 import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { GrpcConnection, type GrpcResponse, isSuccess } from '../../bench/load/grpc-connection.ts';
@@ -19,7 +24,7 @@ afterEach(() => {
 /** Starts a server that expects KV.Put and reads the whole request before it calls `handler`. */
 async function connectTo(handler: Handler): Promise<GrpcConnection> {
   server = createServer();
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     expect(headers).toMatchObject({
       ':method': 'POST',
       ':path': '/etcdserverpb.KV/Put',

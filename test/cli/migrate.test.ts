@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import * as actions from '../../cli/migrate/actions.ts';
 import { abortMigration, openUnverified } from '../../cli/migrate/ending.ts';
@@ -217,25 +217,22 @@ it('the tenant gets the history of etcd, however often the command is killed and
     ),
     killedAfter: fc.nat({ max: 8 }),
   });
-  const property = fc.asyncProperty(
-    fc.array(round, { minLength: 1, maxLength: 4 }),
-    async (rounds) => {
-      const [etcd, tenant, model] = [new FakeEtcd(), new FakeTenant(), new Model()];
-      for (const { steps, killedAfter } of rounds) {
-        for (const step of steps) runStep(step, etcd, model);
-        if (killedAfter % 2 === 0) etcd.compactAll();
-        tenant.stepsLeft = killedAfter;
-        await follow(etcd, tenant);
-        tenant.reopen();
-      }
-      tenant.stepsLeft = Number.POSITIVE_INFINITY;
-      expect(await finish(etcd, tenant)).toMatchObject({ outcome: 'finished' });
-      expect(stateOf(tenant)).toEqual(stateOf(etcd));
-      for (const one of [etcd, tenant]) one.compactAll();
-      expect(stateOf(tenant)).toEqual(stateOf(etcd));
-      expect(tenant.error(set('a'))).toBe('ok');
-    },
-  );
+  const property = fc.property(fc.array(round, { minLength: 1, maxLength: 4 }), async (rounds) => {
+    const [etcd, tenant, model] = [new FakeEtcd(), new FakeTenant(), new Model()];
+    for (const { steps, killedAfter } of rounds) {
+      for (const step of steps) runStep(step, etcd, model);
+      if (killedAfter % 2 === 0) etcd.compactAll();
+      tenant.stepsLeft = killedAfter;
+      await follow(etcd, tenant);
+      tenant.reopen();
+    }
+    tenant.stepsLeft = Number.POSITIVE_INFINITY;
+    expect(await finish(etcd, tenant)).toMatchObject({ outcome: 'finished' });
+    expect(stateOf(tenant)).toEqual(stateOf(etcd));
+    for (const one of [etcd, tenant]) one.compactAll();
+    expect(stateOf(tenant)).toEqual(stateOf(etcd));
+    expect(tenant.error(set('a'))).toBe('ok');
+  });
   await fc.assert(property, { numRuns: scaled(60) });
 });
 

@@ -45,7 +45,7 @@ class Cluster {
 
   /** Returns the alerts that are sent meanwhile. */
   async pass(seconds: number): Promise<string[]> {
-    for (const endMs = this.nowMs + 1_000 * seconds; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + 1_000 * seconds; this.nowMs < endMs;) {
       const startedMs = this.nowMs + 2_000;
       this.nowMs = startedMs + this.probeMs;
       for (const [own, alerts] of this.running) {

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noExplicitAny: these are the values of JavaScript programs
 /** A write keeps all of a value's content, or fails and names the field that it would lose. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import * as v from 'valibot';
 import { describe, expect, test } from 'vitest';
 import type { Client } from '../../client/index.ts';
@@ -143,7 +143,7 @@ describe.each(Object.entries(roundTrips))('%s', (_, roundTrip) => {
   test('returns what was written, with and without a schema', async () => {
     const { db } = inProcess();
     let count = 0;
-    const property = fc.asyncProperty(documents, async ({ value, json, schema, typed }) => {
+    const property = fc.property(documents, async ({ value, json, schema, typed }) => {
       expect(await roundTrip(db, `${count++}`, value, {})).toEqual(json);
       expect(await roundTrip(db, `${count++}`, value, { schema })).toEqual(typed);
     });
@@ -162,7 +162,7 @@ describe.each(Object.entries(roundTrips))('%s', (_, roundTrip) => {
     };
     const options = fc.constantFrom<Options>({}, { schema: v.any() });
     for (const part of lossy)
-      await fc.assert(fc.asyncProperty(documents, paths, fc.constant(part), options, refuses), {
+      await fc.assert(fc.property(documents, paths, fc.constant(part), options, refuses), {
         numRuns: 3,
       });
   });
@@ -192,7 +192,7 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
 
   test('keeps the fields that the schema omits, and those that it restores', async () => {
     const { db } = inProcess();
-    const property = fc.asyncProperty(documents, documents, async (hidden, seen) => {
+    const property = fc.property(documents, documents, async (hidden, seen) => {
       await db.put('k', { hidden: hidden.value, seen: seen.value, visits: 0 });
       await rewrite(db, v.object({ seen: seen.schema, visits }), visit);
       expect((await db.get('k'))?.json()).toEqual({

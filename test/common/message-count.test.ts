@@ -1,6 +1,6 @@
 /** The count of nested messages must be an upper bound for the number that the decoder creates. */
 import { create, type DescMessage, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { BatchRequestSchema } from '../../src/common/gen/batch_pb.js';
 import { TxnRequestSchema, WatchRequestSchema } from '../../src/common/gen/rpc_pb.js';
@@ -29,9 +29,9 @@ it.each<[string, DescMessage]>([
   ['transaction', TxnRequestSchema],
   ['batch', BatchRequestSchema],
   ['watch', WatchRequestSchema],
-])('a decoded %s has no more messages than were counted', { tags: 'long' }, (_, desc) => {
+])('a decoded %s has no more messages than were counted', { tags: 'long' }, async (_, desc) => {
   let decodedCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(encoded, (bytes) => {
       let message: unknown;
       try {

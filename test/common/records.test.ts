@@ -1,7 +1,7 @@
 /** Records and events are encoded and decoded by hand, and must match protobuf-es. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { WireType } from '@bufbuild/protobuf/wire';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { KeyListSchema } from '../../src/common/gen/browse_pb.js';
 import { type Event, EventSchema, KeyValueSchema } from '../../src/common/gen/mvcc_pb.js';
@@ -42,8 +42,8 @@ const event = fc
   )
   .map(([known, unknown]): Event => ({ ...create(EventSchema, known), ...unknown }));
 
-test('an event has the same bytes as with toBinary', () => {
-  fc.assert(
+test('an event has the same bytes as with toBinary', async () => {
+  await fc.assert(
     fc.property(event, (message) => {
       const bytes = new Uint8Array(eventBytes(message));
       expect(writeEvent(bytes, 0, message)).toBe(bytes.length);
@@ -52,9 +52,9 @@ test('an event has the same bytes as with toBinary', () => {
   );
 });
 
-test('an event is decoded as by fromBinary', () => {
+test('an event is decoded as by fromBinary', async () => {
   const put = record.map((kv) => create(EventSchema, { kv }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(put, event), (message) => {
       const bytes = toBinary(EventSchema, message);
       expect(readEvent(bytes)).toEqual(fromBinary(EventSchema, bytes));
@@ -62,14 +62,14 @@ test('an event is decoded as by fromBinary', () => {
   );
 });
 
-test('a list is decoded as by fromBinary', () => {
+test('a list is decoded as by fromBinary', async () => {
   const plain = fields.map((known) => create(KeyValueSchema, { ...known, lease: 0n }));
   const header = fc.record({ revision: number });
   const list = fc.record(
     { header, kvs: fc.array(fc.oneof(plain, plain, record)), count: number, last: record },
     { requiredKeys: [] },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(list, (message) => {
       const bytes = toBinary(KeyListSchema, create(KeyListSchema, message));
       expect(readKeyList(bytes)).toEqual(fromBinary(KeyListSchema, bytes));

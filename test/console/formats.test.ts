@@ -1,6 +1,6 @@
 /** The decoding of Kubernetes objects and other protobuf values, and the masking of secrets. */
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { formatOf, type KubernetesFormat, type Value } from '../../console/formats/format.ts';
@@ -115,10 +115,10 @@ test('malformed, deep and huge messages are not decoded', () => {
   expect(decoded(storedValue('a', deep))).toBeNull();
 });
 
-test('decoding a corrupted object never throws', { tags: 'long' }, () => {
+test('decoding a corrupted object never throws', { tags: 'long' }, async () => {
   const { bytes, size } = versions('deployments/shop/web')[0] as Value;
   const damage = fc.array(fc.tuple(fc.nat(size - 1), fc.nat(255)), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(damage, (changes) => {
       const copy = Uint8Array.from(bytes ?? []);
       for (const [at, byte] of changes) copy[at] = byte;

@@ -1,5 +1,5 @@
 /** Each key has exactly one name in the console, and each name has exactly one URL. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import {
   displayName,
@@ -13,12 +13,12 @@ import {
   nameToBytes,
 } from '../../console/core/names.ts';
 
-it('any key survives a round trip through its name and its URL', { tags: 'long' }, () => {
+it('any key survives a round trip through its name and its URL', { tags: 'long' }, async () => {
   const key = fc.oneof(
     fc.uint8Array({ maxLength: 12 }),
     fc.string({ unit: 'binary' }).map((text) => new TextEncoder().encode(text)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(key, (bytes) => {
       const name = nameOf(bytes);
       expect(nameToBytes(name)).toEqual(new Uint8Array(bytes));

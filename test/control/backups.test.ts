@@ -317,7 +317,7 @@ test('the list comes from the destination, in pages, with the former owners of e
   for (const folder of former)
     objects.set(`${folder}2026-12-01T000000Z.r7.snapshot`, Uint8Array.of(1));
   const rows: string[] = [];
-  for (let cursor = ''; cursor !== null; ) {
+  for (let cursor = ''; cursor !== null;) {
     const { json } = await send('GET', `/admin/backups?limit=2${cursor && `&cursor=${cursor}`}`);
     rows.push(...json.items.map(({ id, owner }: Record<string, string>) => `${id} ${owner}`));
     cursor = json.next_cursor;

@@ -160,7 +160,7 @@ describe('the registry', () => {
       await send('PUT', `/admin/tenants/${name}`, { labels: { plan: at % 2 ? 'gold' : 'free' } });
     const callsBefore = fleet.tenantCalls().length;
     const all: string[] = [];
-    for (let cursor: string | null = ''; cursor !== null; ) {
+    for (let cursor: string | null = ''; cursor !== null;) {
       const { json } = await send('GET', `/admin/tenants?limit=3${cursor && `&cursor=${cursor}`}`);
       all.push(...json.items.map(({ name }: { name: string }) => name));
       cursor = json.next_cursor;

@@ -41,7 +41,7 @@ async function costOf(method: string, gapMs: number, count: number, reports: boo
     const nextAt = world.now + gapMs;
     if (gapMs > evictedAfterMs) for (const group of groups) group.stopAll();
     const response = fleet.request(method, '/v1/kv/a', method === 'PUT' ? n : undefined);
-    for (let quietSteps = 0; quietSteps < 2 && world.now < nextAt; ) {
+    for (let quietSteps = 0; quietSteps < 2 && world.now < nextAt;) {
       await world.pass(stepMs);
       const awake = groups.reduce((all, group) => all + group.awakeCount, 0);
       awakeMs += stepMs * awake;

@@ -45,7 +45,7 @@ test.for([false, true])(
     const plan = (cursor?: string) =>
       site.must('POST', '/admin/restore', { dry_run: true, without_registry, cursor });
     const names: string[] = [];
-    for (let cursor: string | null = '00'; cursor !== null; ) {
+    for (let cursor: string | null = '00'; cursor !== null;) {
       const calls: string[] = [];
       bucket.before = (operation) => void calls.push(operation);
       const page = await plan(cursor);

@@ -3,7 +3,7 @@
  * restores from them.
  */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { SnapshotChunkSchema } from '../../src/common/gen/snapshot_pb.js';
 import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
@@ -173,8 +173,8 @@ class OpenSnapshots {
 
 test('each open snapshot keeps its state under any sequence of operations', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent, { minLength: 20, maxLength: 60 }), (events) => {
       const views = new OpenSnapshots();
       for (const event of events) views.take(event);

@@ -1,6 +1,6 @@
 /** Members that apply the same entries hold the same rows, whatever else happens to each of them. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { CompactionRequestSchema, DeleteRangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
@@ -98,8 +98,8 @@ function dump({ sql }: Member): unknown {
 
 test('the same entries produce the same rows, whatever the turn boundaries and restarts', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(anyEntry, { minLength: 1, maxLength: 20 }),
       fc.array(anyEvent, { minLength: 1, maxLength: 20 }),
@@ -122,8 +122,8 @@ test('the same entries produce the same rows, whatever the turn boundaries and r
 
 test('the results are the same on a member that was reopened before each entry', {
   tags: 'scaled',
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(fc.array(anyEntry, { minLength: 1, maxLength: 12 }), (entries) => {
       const [a, b] = [member(), member()];
       entries.forEach((data, at) => {

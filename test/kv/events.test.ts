@@ -30,7 +30,7 @@ function formatEvent(machine: Machine, change: WatchChange, withPrevious = false
 function all(machine: Machine, bytesMax: number, bounds: Bounds | null = null, from = beginning) {
   const { revision } = machine.machine;
   const found: WatchChange[] = [];
-  for (let after: Position = from; after.rev < revision || after.sub < endOf(0).sub; ) {
+  for (let after: Position = from; after.rev < revision || after.sub < endOf(0).sub;) {
     const page = machine.machine.changes(after, revision, bytesMax, bounds);
     found.push(...page.changes);
     after = page.end;

@@ -1,6 +1,6 @@
 /** Generates random requests over a few keys, so that they often conflict. */
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RevertSchema } from '../../src/common/gen/history_pb.js';
 import {
   CompareSchema,

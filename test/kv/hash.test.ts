@@ -2,7 +2,7 @@
  * The logical hash distinguishes states, but does not depend on the progress of physical
  * compaction.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Fnv64 } from '../../src/kv/hashes/logical.ts';
 import { scaled } from '../support/settings.ts';
@@ -113,8 +113,8 @@ describe('the hash', () => {
 
 test('members with the same entries have the same hash, however far compaction has come', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(fc.array(anyStepOrCompaction, { minLength: 15, maxLength: 40 }), (steps) => {
       const [some, none, all] = [new Machine(), new Machine(), new Machine()];
       const model = new Model();

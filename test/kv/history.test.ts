@@ -1,6 +1,6 @@
 /** The change log: the time and author of each change, in pages from either end of the history. */
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
 import { type KeyChanges, ReadChangesSchema } from '../../src/common/gen/history_pb.js';
 import { type BatchOrigin, encodeBatch } from '../../src/kv/common/batch.ts';
@@ -243,7 +243,9 @@ describe('a list of changes', () => {
     expect(few.changes.map(({ kv }) => text(kv?.key ?? zero))).toEqual(['b/7', 'b/70', 'b/71']);
   });
 
-  test('has each change once, in both orders and with any page size', { tags: 'long' }, () => {
+  test('has each change once, in both orders and with any page size', {
+    tags: 'long',
+  }, async () => {
     const key = fc.constantFrom('a', 'ab', 'b', 'c');
     const command = fc.oneof(
       key.map((name) => set(name, name)),
@@ -256,7 +258,7 @@ describe('a list of changes', () => {
       }),
     );
     const range = fc.constantFrom(['a', ''], ['a', 'b'], ['ab', '\0'], ['\0', '\0'], ['b', 'a']);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(command, { maxLength: 25 }),
         range,

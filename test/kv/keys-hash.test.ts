@@ -1,5 +1,5 @@
 /** The hashes that members compare are equal exactly when their data is equal. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { drain } from '../../src/kv/reads/range.ts';
 import { scaled } from '../support/settings.ts';
@@ -109,9 +109,9 @@ describe('the hash of the keys', () => {
 
   test('is equal on two members that compact and restart differently', {
     tags: ['long', 'scaled'],
-  }, () => {
+  }, async () => {
     const steps = fc.array(anyStepOrCompaction, { minLength: 5, maxLength: 25 });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, fc.nat(), (taken, at) => {
         const machine = new Machine({ pages: { rowsMax: 2, bytesMax: 64 } });
         const model = new Model();

@@ -3,7 +3,7 @@
  * versions.
  */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema, MemberChangeSchema } from '../../src/common/gen/command_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
@@ -109,8 +109,8 @@ const anyChange = fc.oneof(
 
 test('the same changes produce the same records and results after a restart or a snapshot', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(anyChange, { maxLength: 4 }), { minLength: 1, maxLength: 12 }),
       fc.nat(11),

@@ -3,7 +3,7 @@
  * results.
  */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema, OnceSchema } from '../../src/common/gen/command_pb.js';
 import { maxRequestBytes, onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
@@ -402,14 +402,14 @@ class NaiveOnces {
 
 test('any sequence of idempotent commands matches a naive model', {
   tags: ['long', 'scaled'],
-}, () => {
+}, async () => {
   const anyRequest = fc.record({
     key: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'),
     request: fc.constantFrom('r', 'r', 'r', 's'),
     elapsed: fc.constantFrom(0, 1_000, onceRepeatedMs, onceKeptMs / 2, onceKeptMs + 1, -5_000),
     snapshot: fc.constantFrom('open', 'close', 'no', 'no', 'no'),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(anyRequest, { minLength: 10, maxLength: 40 }),
       fc.nat(40),

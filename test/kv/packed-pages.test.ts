@@ -1,5 +1,5 @@
 /** Pages whose keys share prefixes in many ways, while keys are added and removed. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import type { Page, PurgedKey, WrittenKey } from '../../src/kv/storage/page-types.ts';
@@ -10,8 +10,10 @@ import { bytes, text } from './support.ts';
 
 const anyKey = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 5 });
 
-test('pages contain exactly the keys that were written and not purged', { tags: 'long' }, () => {
-  fc.assert(
+test('pages contain exactly the keys that were written and not purged', {
+  tags: 'long',
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.dictionary(anyKey, fc.boolean(), { maxKeys: 12 }), { maxLength: 8 }),
       fc.constantFrom(30, 100, 10_000),

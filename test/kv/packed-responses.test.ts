@@ -52,7 +52,7 @@ function emptyCaches(): void {
 /** Reads and closes the open snapshot. */
 function takeSnapshot({ machine }: Machine): unknown[] {
   const chunks = [];
-  for (let cursor: string | null = ''; cursor !== null; ) {
+  for (let cursor: string | null = ''; cursor !== null;) {
     const chunk = machine.readChunk('s', cursor, 3_000);
     const { header, ...rest } = (chunk && decodeChunk(chunk.data)) ?? expect.unreachable();
     chunks.push({ ...rest, header: { ...header, rulesVersion: 0 } });

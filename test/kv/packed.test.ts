@@ -1,7 +1,7 @@
 /**
  * Packed rows return the same results as one row per version, at any revision and across restarts.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
 import { boundsOf } from '../../src/kv/common/bounds.ts';
@@ -28,8 +28,10 @@ const anySize = fc.record({
   freshBytesMax: fc.constant(10_000),
 });
 
-test('every result from packed rows matches a naive model', { tags: ['long', 'scaled'] }, () => {
-  fc.assert(
+test('every result from packed rows matches a naive model', {
+  tags: ['long', 'scaled'],
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(anyStepWithRestarts, { minLength: 1, maxLength: 40 }),
       fc.constantFrom(1, 2, 3, 1000),
@@ -60,8 +62,8 @@ test('every result from packed rows matches a naive model', { tags: ['long', 'sc
 
 test('a store with a row per version serves any sequence of operations while it is converted', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(anyStepWithRestarts, fc.constantFrom(0, 0, 0, 1, 2)), {
         minLength: 1,

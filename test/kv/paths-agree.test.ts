@@ -4,7 +4,7 @@
  * leaves entries unsaved and restarts. One also installs snapshots. The commands share, convert and reclaim fixed
  * leases, and some entries have no time or an earlier one. The rules change from 17 to 18 on the way.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { fastPathCommandOf, hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
@@ -118,9 +118,9 @@ const stateOf = (target: Machine) => ({
 
 const seeds = Array.from({ length: scaled(4) }, (_, i) => testSeed + i);
 
-test.for(seeds)('both paths, replays and snapshots agree with seed %i', (seed) => {
+test.for(seeds)('both paths, replays and snapshots agree with seed %i', async (seed) => {
   const random = new Random(seed);
-  const ops = fc.sample(anyOp, { seed, numRuns: 600 });
+  const ops = await fc.sample(anyOp, { seed, numRuns: 600 });
   const rules = {
     onceRecords: 12,
     overdueChecks: random.pick([2, 1_000]),
@@ -131,7 +131,7 @@ test.for(seeds)('both paths, replays and snapshots agree with seed %i', (seed) =
   const [fast, copy] = [new Member(rules), new Member({ ...rules, packed })];
   const log: Uint8Array[] = [];
   let fastCount = 0;
-  for (let time = start; ops.length > 0; ) {
+  for (let time = start; ops.length > 0;) {
     time += random.next() < 0.03 ? 100_000 : random.pick([0, 0, -300, 400, 1_500]);
     const version = log.length < 60 ? 17 : log.length < 120 ? 18 : currentRulesVersion;
     const commands = ops

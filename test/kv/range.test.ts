@@ -1,5 +1,5 @@
 import { create } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeAll, describe, expect, test } from 'vitest';
 import {
   RangeRequest_SortOrder as Order,
@@ -253,7 +253,7 @@ test('a page without a count reads no keys beyond the page', () => {
 
 test('a cached count equals the count after a restart', {
   tags: ['long', 'scaled'],
-}, () => {
+}, async () => {
   const key = fc.constantFrom('a', 'b', 'c', 'd', 'e');
   const step = fc.oneof(
     { weight: 4, arbitrary: key.map((name) => set(name)) },
@@ -266,7 +266,7 @@ test('a cached count equals the count after a restart', {
     query,
     compacts: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(round, { minLength: 2, maxLength: 12 }), (rounds) => {
       const cached = new Machine();
       const restarted = new Machine();

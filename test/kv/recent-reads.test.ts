@@ -1,6 +1,6 @@
 /** Recently read keys are served from a cache, which is never stale. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { resetMemoryBudget } from '../../src/common/memory/budget.ts';
@@ -77,8 +77,8 @@ function applyInParts(machine: Machine, commands: readonly Uint8Array[]): void {
 
 test('a member with a read cache returns the same results as one without', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent, { minLength: 1, maxLength: 30 }), (events) => {
       const cached = new Machine(limits);
       const restarted = new Machine(limits);

@@ -1,6 +1,6 @@
 /** A revert restores the old state of keys in one revision (src/kv/commands/revert.ts). */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../src/common/gen/auth_pb.js';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
@@ -47,11 +47,11 @@ test('a revert restores a range, leaves other keys unchanged, and can itself be 
   expect(machine.contents()).toEqual(['b=2', 'c=2', 'x=2']);
 });
 
-test('any revision can be restored, with any page size', { tags: 'scaled' }, () => {
+test('any revision can be restored, with any page size', { tags: 'scaled' }, async () => {
   const writes = fc.array(fc.oneof(anyPut, anyDelete), { minLength: 1, maxLength: 20 });
   const at = fc.nat(1_000);
   const rows = fc.constantFrom(1, 2, 3, 1000);
-  fc.assert(
+  await fc.assert(
     fc.property(writes, at, at, rows, (steps, first, second, rowsMax) => {
       const machine = new Machine({ pages: { rowsMax, bytesMax: 64 } });
       for (const step of steps)
@@ -69,7 +69,7 @@ test('any revision can be restored, with any page size', { tags: 'scaled' }, () 
 
 test('members agree on a revert, however far each has compacted', {
   tags: ['long', 'scaled'],
-}, () => {
+}, async () => {
   const always = (command: Uint8Array) => () => command;
   /** Reverts a range, or all keys, by a random number of revisions. */
   const anyBack = fc.tuple(fc.option(anyDelete), fc.nat(8)).map(([range, ago]) => {
@@ -86,7 +86,7 @@ test('members agree on a revert, however far each has compacted', {
     fc.nat(5).map((ago) => (now: StateMachine) => compact(Math.max(1, now.revision - ago))),
   );
   const steps = fc.array(anyCommand, { minLength: 3, maxLength: 25 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const pages = { rowsMax: 2, bytesMax: 64 };
       const [quick, slow] = [new Machine(), new Machine({ pages })];

@@ -1,6 +1,6 @@
 /** The fast-path commands of one entry are applied together, with no observable difference. */
 import { fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Permission_Type as Access } from '../../src/common/gen/auth_pb.js';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
@@ -97,9 +97,9 @@ const anyLimits = fc.record({
 describe('a run of fast-path commands in one entry', () => {
   it('produces the same rows and results as the general path', {
     tags: ['long', 'scaled'],
-  }, () => {
+  }, async () => {
     const entries = fc.array(fc.array(command, { maxLength: 30 }), { maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(entries, anyLimits, (written, limits) => {
         const together = new Machine(limits);
         const apart = new Machine(limits);
@@ -160,7 +160,7 @@ const apiToken = (digit: number, hash = hashOf(digit)) =>
 describe('a run of commands that name their callers', () => {
   it('permits, refuses and attributes each command as the general path does', {
     tags: 'scaled',
-  }, () => {
+  }, async () => {
     const caller = fc.constantFrom<Parameters<typeof asCaller>[0] | null>(
       ...[null, { kind: 'operator' } as const],
       ...['ann', 'nobody'].map((name) => ({ kind: 'named', name }) as const),
@@ -183,7 +183,7 @@ describe('a run of commands that name their callers', () => {
       .map((item) => [byOperator(item)]);
     const part = fc.oneof({ weight: 10, arbitrary: named }, damagedEnvelopes, change);
     const entries = fc.array(fc.array(part, { maxLength: 10 }), { maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(entries, (written) => {
         const [together, apart] = [withCallers(), withCallers()];
         for (const commands of written.map((parts) => parts.flat())) {
@@ -228,11 +228,11 @@ const others = fc.constantFrom(
 describe('a put', () => {
   it("continues from its key's last write, whether that is cached or read", {
     tags: 'scaled',
-  }, () => {
+  }, async () => {
     const entries = fc.array(
       fc.array(fc.oneof(plain, conditional, others), { minLength: 1, maxLength: 4 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(entries, (written) => {
         const cached = new Machine();
         const restarted = new Machine();

@@ -1,7 +1,7 @@
 // @module-tag long
 /** A large command is applied in parts, each in a transaction of its own. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import {
@@ -46,14 +46,14 @@ const anyCommand = fc
 /** The event that happens between two parts. */
 const anyEvent = fc.constantFrom('nothing', 'a crash', 'a look', 'compaction');
 
-test('a partly applied command is invisible, and a crash between its parts changes nothing', () => {
+test('a partly applied command is invisible, and a crash between its parts changes nothing', async () => {
   let parts = 0;
   const steps = fc.array(fc.record({ command: anyCommand, compacts: fc.boolean() }), {
     minLength: 1,
     maxLength: 12,
   });
   const events = fc.array(anyEvent, { minLength: 1, maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, events, (all, between) => {
       const [whole, sliced] = [new Machine(), new Machine({ pages: smallPages })];
       let crashes = 5;

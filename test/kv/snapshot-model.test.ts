@@ -3,7 +3,7 @@
  * model's state from when the snapshot was opened. It then applies later entries with the same
  * results.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { numberFromEnvironment, scaled } from '../support/settings.ts';
 import { Model } from './model.ts';
@@ -109,8 +109,8 @@ const changes = 4;
 
 test('a lease that is deleted in steps takes the same steps on the receiver, whenever the snapshot is taken', {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(anyLeaseEvent, { minLength: 30, maxLength: 80 }),
       fc.constantFrom(1, 300),
@@ -126,8 +126,8 @@ test('a lease that is deleted in steps takes the same steps on the receiver, whe
 
 test("the receiver always gets the sender's state from when the snapshot was opened", {
   tags: ['long', 'scaled'],
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(
       fc.array(anyEvent, { minLength: 15, maxLength: 50 }),
       fc.constantFrom(1, 300, 1000),

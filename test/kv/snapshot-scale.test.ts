@@ -30,7 +30,7 @@ describe(`${total} keys`, { tags: 'scaled' }, () => {
     to.machine.beginReceive('s');
     let writtenMax = 0;
     let readMax = 0;
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       const [read, written] = [from.sql.counters.rowsRead, to.sql.counters.rowsWritten];
       more = transfer.step();
       readMax = Math.max(readMax, from.sql.counters.rowsRead - read);

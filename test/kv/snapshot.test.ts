@@ -127,7 +127,7 @@ describe('a snapshot', () => {
   test('returns identical chunks when they are read again after changes', () => {
     const { from } = opened();
     const chunks = [];
-    for (let cursor: string | null = ''; cursor !== null; ) {
+    for (let cursor: string | null = ''; cursor !== null;) {
       const chunk = from.machine.readChunk('s', cursor, chunkBytes);
       chunks.push({ cursor, chunk });
       cursor = chunk?.next ?? null;
@@ -145,7 +145,7 @@ describe('a snapshot', () => {
     const to = new Machine();
     expect(to.machine.beginReceive('s')).toBe(true);
     let begin = '';
-    for (let cursor: string | null = ''; cursor !== null; ) {
+    for (let cursor: string | null = ''; cursor !== null;) {
       const chunk = from.machine.readChunk('s', cursor, chunkBytes);
       parts.push(chunk?.data ?? new Uint8Array());
       cursor = chunk?.next ?? null;
@@ -279,7 +279,7 @@ describe('a snapshot transfer', () => {
     const { machine } = to;
     machine.beginReceive('s');
     let previous: [string, Uint8Array, string | null] | null = null;
-    for (let cursor: string | null = ''; cursor !== null; ) {
+    for (let cursor: string | null = ''; cursor !== null;) {
       const chunk = from.machine.readChunk('s', cursor, chunkBytes);
       if (!chunk) throw new Error('no chunk');
       const { data, next } = chunk;
@@ -370,7 +370,7 @@ describe('a snapshot transfer', () => {
     const to = new Machine();
     const transfer = new Transfer(from, to, 's', chunkBytes);
     let before = to.dump();
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       expect(() =>
         to.sql.transaction(() => {
           to.machine.beginReceive('s');

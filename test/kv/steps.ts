@@ -1,6 +1,6 @@
 /** Random steps that run on both the state machine and its model. */
 import { create, toBinary, toJsonString } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect } from 'vitest';
 import { isReadOnlyTxn } from '../../src/common/etcd/checks.ts';
 import { CommandSchema, LeaseExpireSchema } from '../../src/common/gen/command_pb.js';

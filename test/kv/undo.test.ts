@@ -1,6 +1,6 @@
 /** A transaction that fails leaves the state unchanged, whatever it had already done. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { scaled } from '../support/settings.ts';
@@ -28,13 +28,13 @@ function stateOf(machine: Machine): unknown {
   return [machine.machine.revision, rows, leases];
 }
 
-test('a failed transaction is rolled back completely', { tags: ['long', 'scaled'] }, () => {
+test('a failed transaction is rolled back completely', { tags: ['long', 'scaled'] }, async () => {
   let undone = 0;
   const steps = fc.array(fc.record({ write: anyWrite, tried: anyTxn(2), compacts: fc.boolean() }), {
     minLength: 1,
     maxLength: 12,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const machine = new Machine({ replyBytes });
       for (const { write, tried, compacts } of all) {

@@ -1,6 +1,6 @@
 // @module-tag long
 /** A member that leaves transactions unsaved, and is interrupted anywhere, agrees with one that saves every entry under rules 18. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
@@ -129,14 +129,14 @@ const stateOf = (target: Machine) => ({
   keys: leasesOf(target).map((id) => target.leaseKeys(id)),
 });
 
-test('refused writes, restarts, compactions and snapshots change no result', () => {
+test('refused writes, restarts, compactions and snapshots change no result', async () => {
   for (let seed = testSeed; seed < testSeed + scaled(2); seed += 1) {
     const random = new Random(seed);
-    const ops = fc.sample(anyOp, { seed, numRuns: 400 });
+    const ops = await fc.sample(anyOp, { seed, numRuns: 400 });
     const [eager, member] = [new Machine(rules), new Member(random)];
     const log: Uint8Array[] = [];
     if (seed % 2 === 0) member.rewriteAsRows();
-    for (let timeMs = start; ops.length > 0; ) {
+    for (let timeMs = start; ops.length > 0;) {
       timeMs += random.next() < 0.02 ? onceKeptMs : random.pick([0, 500, onceRepeatedMs / 2]);
       const commands = ops
         .splice(0, random.pick([1, 1, 3]))

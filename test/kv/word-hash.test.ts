@@ -1,5 +1,5 @@
 /** WordHash depends only on the bytes and their order. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { WordHash } from '../../src/kv/common/word-hash.ts';
 
@@ -9,17 +9,17 @@ function hashOf(...pieces: readonly Uint8Array[]): string {
   return hash.digest();
 }
 
-test('the hash does not depend on how the bytes are split', () => {
-  fc.assert(
+test('the hash does not depend on how the bytes are split', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 11 })), (pieces) => {
       expect(hashOf(...pieces)).toBe(hashOf(new Uint8Array(pieces.flatMap((piece) => [...piece]))));
     }),
   );
 });
 
-test('one wrong byte changes both halves of the hash', () => {
+test('one wrong byte changes both halves of the hash', async () => {
   const anyBytes = fc.uint8Array({ minLength: 1, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyBytes, fc.nat(), fc.integer({ min: 1, max: 255 }), (bytes, at, change) => {
       const wrong = bytes.map((byte, index) =>
         index === at % bytes.length ? byte ^ change : byte,
@@ -45,8 +45,8 @@ test('a copy continues independently of the original', () => {
   expect(copy.digest()).toBe(hashOf(Uint8Array.of(1, 2, 3)));
 });
 
-test('ASCII text has the same hash as its bytes', () => {
-  fc.assert(
+test('ASCII text has the same hash as its bytes', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), fc.string({ unit: 'binary-ascii' }), (before, text) => {
       const hash = new WordHash();
       hash.addBytes(before);

@@ -1,6 +1,6 @@
 /** Large replies are encoded by hand, and must match `toBinary` and `fromBinary`. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { MemberReplySchema } from '../../src/common/gen/member_pb.js';
 import { RangeResponseSchema } from '../../src/common/gen/rpc_pb.js';
@@ -16,7 +16,7 @@ const record = fc.record({
   lease: fc.oneof(fc.constant(0n), fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n)),
 });
 
-test('a range response has the same bytes as with toBinary', { tags: 'long' }, () => {
+test('a range response has the same bytes as with toBinary', { tags: 'long' }, async () => {
   const response = fc.record(
     {
       header: fc.record({ revision, clusterId: fc.bigInt(0n, 2n ** 64n - 1n) }),
@@ -26,7 +26,7 @@ test('a range response has the same bytes as with toBinary', { tags: 'long' }, (
     },
     { requiredKeys: ['kvs'] },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(response, (init) => {
       const message = create(RangeResponseSchema, init);
       expect(encodeRange(message)).toEqual(toBinary(RangeResponseSchema, message));

@@ -28,7 +28,7 @@ beforeEach(async () => {
 });
 
 async function write(ms: number, everyMs: number, size = 1): Promise<void> {
-  for (const end = cluster.world.now + ms; cluster.world.now < end; ) {
+  for (const end = cluster.world.now + ms; cluster.world.now < end;) {
     await put(cluster, 1, 'a', 'x'.repeat(size));
     await cluster.world.pass(everyMs);
   }

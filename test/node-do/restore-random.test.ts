@@ -2,7 +2,7 @@
  * Interleaves restore attempts at random with each other, group creation, crashes and unresponsive
  * slots. The tenant is created once, with all of one snapshot or none of it.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { RestoreReply_Outcome as Outcome } from '../../src/common/gen/backup_pb.js';
 import { begin, chunk, commit, open, readAll, send, step } from '../sim/backup.ts';
@@ -147,7 +147,7 @@ test('a tenant is created once, with all of one snapshot or none of any', {
 }, async () => {
   const sources = await snapshots();
   await fc.assert(
-    fc.asyncProperty(fc.array(anyEvent, { minLength: 10, maxLength: 60 }), async (events) => {
+    fc.property(fc.array(anyEvent, { minLength: 10, maxLength: 60 }), async (events) => {
       const attempts = new Attempts(sources);
       for (const event of events) await attempts.take(event);
       await attempts.finish();

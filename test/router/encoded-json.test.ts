@@ -8,7 +8,7 @@ import {
   toBinary,
   toJsonString,
 } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { MemberListResponseSchema } from '../../src/common/gen/cluster_pb.js';
 import { AlarmResponseSchema, StatusResponseSchema } from '../../src/common/gen/maintenance_pb.js';
@@ -67,8 +67,8 @@ it.each([
   RangeResponseSchema,
   StatusResponseSchema,
   TxnResponseSchema,
-])('converts $typeName like the protobuf library', (desc: DescMessage) => {
-  fc.assert(
+])('converts $typeName like the protobuf library', async (desc: DescMessage) => {
+  await fc.assert(
     fc.property(messageOf(desc, 0), (init) => {
       const message = create(desc, init as MessageInitShape<DescMessage>);
       const text = toJsonString(desc, message, { useProtoFieldName: true });

@@ -2,7 +2,7 @@
  * Fuzzes leases, locks, elections and watches. Every request gets a prompt, well-formed response,
  * which is 500 only if etcd has no other code for the error.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { rpcs } from '../../src/common/etcd/rpcs.ts';
 import { createRouter } from '../../src/router/app.ts';
@@ -61,7 +61,7 @@ const withoutCode =
 test('/v3 returns an etcd status code for any body', { tags: ['long', 'scaled'] }, async () => {
   const { env } = await createGroup();
   await fc.assert(
-    fc.asyncProperty(gatewayRequest, async ({ path, body }) => {
+    fc.property(gatewayRequest, async ({ path, body }) => {
       const init = {
         method: 'POST',
         body: body as Uint8Array<ArrayBuffer>,
@@ -135,7 +135,7 @@ test('/v1 returns data or a problem for any fence, idempotency key and condition
 }, async () => {
   const { env } = await createGroup();
   await fc.assert(
-    fc.asyncProperty(restRequest, async ({ method, path, body, headers: sent }) => {
+    fc.property(restRequest, async ({ method, path, body, headers: sent }) => {
       const hasBody = method !== 'GET' && method !== 'HEAD';
       let request: Request;
       try {

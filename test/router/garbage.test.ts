@@ -3,7 +3,7 @@
  * members receive only messages that they can decode.
  */
 import { toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeEach, expect, test } from 'vitest';
 import { PutRequestSchema, RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { createRouter } from '../../src/router/app.ts';
@@ -42,7 +42,7 @@ test('/v3 returns an etcd status code for any body, and never 500', {
 }, async () => {
   const fake = fakeMembers(new RealLeader().script);
   await fc.assert(
-    fc.asyncProperty(gatewayPath, body, async (path, bytes) => {
+    fc.property(gatewayPath, body, async (path, bytes) => {
       const init = { method: 'POST', body: bytes as Uint8Array<ArrayBuffer> };
       const response = await app.request(path, init, fake.env);
       expect([200, 400, 404, 429]).toContain(response.status);
@@ -82,7 +82,7 @@ test('/v1 returns data or a problem for any request, and never 500', {
 }, async () => {
   const fake = fakeMembers(new RealLeader().script);
   await fc.assert(
-    fc.asyncProperty(restRequest, async ({ method, path, body: bytes, condition }) => {
+    fc.property(restRequest, async ({ method, path, body: bytes, condition }) => {
       const headers = new Headers({ 'content-type': 'application/json' });
       try {
         if (condition !== null) headers.set('if-match', condition);
@@ -111,7 +111,7 @@ test('any key round-trips through the URL path', {
 }, async () => {
   const fake = fakeMembers(new RealLeader().script);
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.uint8Array({ minLength: 1, maxLength: 64 }),
       fc.uint8Array({ maxLength: 64 }),
       async (key, value) => {
@@ -134,7 +134,7 @@ test('any key round-trips through the URL path', {
 
 test('a message round-trips through JSON, with either field spelling and either number format', {
   tags: 'scaled',
-}, () => {
+}, async () => {
   const int64 = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
   const range = fc.record({
     key: fc.uint8Array(),
@@ -147,7 +147,7 @@ test('a message round-trips through JSON, with either field spelling and either 
     minModRevision: int64,
   });
   const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString('base64');
-  fc.assert(
+  await fc.assert(
     fc.property(range, fc.boolean(), (message, asNumbers) => {
       const number = (value: bigint) => (asNumbers ? String(value) : `"${value}"`);
       const text = `{"key":"${base64(message.key)}","range_end":"${base64(message.rangeEnd)}",
@@ -163,8 +163,8 @@ test('a message round-trips through JSON, with either field spelling and either 
   );
 });
 
-test('reading a message throws nothing but BadMessage', { tags: 'scaled' }, () => {
-  fc.assert(
+test('reading a message throws nothing but BadMessage', { tags: 'scaled' }, async () => {
+  await fc.assert(
     fc.property(body, (bytes) => {
       try {
         readMessage(PutRequestSchema, new TextDecoder().decode(bytes));
@@ -176,8 +176,8 @@ test('reading a message throws nothing but BadMessage', { tags: 'scaled' }, () =
   );
 });
 
-test('accepted base64 decodes to the same bytes as in Node.js', { tags: 'scaled' }, () => {
-  fc.assert(
+test('accepted base64 decodes to the same bytes as in Node.js', { tags: 'scaled' }, async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom(...'AZaz09+/-_=\n ') }), (text) => {
       const bytes = decodeBase64(text);
       if (bytes !== null) expect(Buffer.from(bytes)).toEqual(Buffer.from(text, 'base64'));
@@ -188,8 +188,8 @@ test('accepted base64 decodes to the same bytes as in Node.js', { tags: 'scaled'
 
 test('percent-encoding round-trips, and a stray percent sign is rejected', {
   tags: 'scaled',
-}, () => {
-  fc.assert(
+}, async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       const text = [...bytes].map((byte) => `%${byte.toString(16).padStart(2, '0')}`).join('');
       expect(percentDecode(text, false)).toEqual(new Uint8Array(bytes));

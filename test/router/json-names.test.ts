@@ -1,6 +1,6 @@
 /** Duplicate JSON fields are rejected, as in etcd 3.5, whose parser sees both. */
 import { create, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { readMessage } from '../../src/router/etcd/json-message.ts';
@@ -42,11 +42,11 @@ describe('a name may be repeated', () => {
   });
 });
 
-test('detects exactly the duplicate fields, whatever other names and strings the body has', () => {
+test('detects exactly the duplicate fields, whatever other names and strings the body has', async () => {
   const string = fc.string({ unit: fc.constantFrom('"', '\\', '{', '}', ':', ',', 'k') });
   const value = fc.jsonValue({ maxDepth: 3 });
   const member = fc.tuple(fc.string({ unit: fc.constantFrom('"', '\\', '{', ':', 'z') }), value);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(member), string, fc.boolean(), (others, text, isTwice) => {
       const known = `"serializable":true,"note":${JSON.stringify(text)}`;
       const members = others.map(([name, any]) => `${JSON.stringify(name)}:${JSON.stringify(any)}`);

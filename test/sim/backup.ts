@@ -52,7 +52,7 @@ export async function readAll(
   between: () => Promise<void> = async () => {},
 ): Promise<Uint8Array[]> {
   const chunks: Uint8Array[] = [];
-  for (let cursor: string | undefined = ''; cursor !== undefined; ) {
+  for (let cursor: string | undefined = ''; cursor !== undefined;) {
     if (cursor !== '') await between();
     const part = await readPart(cluster, id, cursor);
     if (!part.open) throw new Error('it is not open any more');

@@ -16,7 +16,7 @@ export function framed(messages: readonly Uint8Array[]): Uint8Array {
 export function frames(data: Uint8Array): [number, Uint8Array][] {
   const found: [number, Uint8Array][] = [];
   const view = new DataView(data.buffer, data.byteOffset);
-  for (let at = 0; at < data.length; ) {
+  for (let at = 0; at < data.length;) {
     const end = at + 5 + view.getUint32(at + 1);
     found.push([data[at] as number, data.subarray(at + 5, end)]);
     at = end;

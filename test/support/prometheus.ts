@@ -85,7 +85,7 @@ function readSample(line: string): ParsedSample | null {
   const [, name, inner, number] = sampleLine.exec(line) ?? [];
   if (name === undefined || number === undefined || !numeral.test(number)) return null;
   const labels: Record<string, string> = {};
-  for (let rest = inner ?? ''; rest !== ''; ) {
+  for (let rest = inner ?? ''; rest !== '';) {
     const [whole, key, value] = label.exec(rest) ?? [];
     if (whole === undefined || key === undefined || value === undefined) return null;
     if (Object.hasOwn(labels, key) || key.startsWith('__')) return null;

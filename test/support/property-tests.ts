@@ -1,5 +1,5 @@
 /** Configures fast-check before each test file. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { testSeed } from './seed.ts';
 
 // By default, random arrays and strings stop at about ten items, whatever their `maxLength`.

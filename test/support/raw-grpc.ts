@@ -82,7 +82,7 @@ export function rawCall(
 
 function messagesOf(body: Buffer): Buffer[] {
   const messages: Buffer[] = [];
-  for (let at = 0; at + 5 <= body.length; ) {
+  for (let at = 0; at + 5 <= body.length;) {
     const length = body.readUInt32BE(at + 1);
     messages.push(body.subarray(at + 5, at + 5 + length));
     at += 5 + length;

@@ -1,5 +1,5 @@
 /** A file gives the keys that its author meant, or an error that names the line. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { envWriter } from '../../src/transfer/env.ts';
 import { objectWriter } from '../../src/transfer/json.ts';
@@ -111,10 +111,10 @@ it.each([
   ['json', objectWriter()],
   ['yaml', yamlWriter],
   ['env', envWriter(() => {})],
-] as const)('reads back any text that it writes as %s', (format, writer) => {
+] as const)('reads back any text that it writes as %s', async (format, writer) => {
   const unit = fc.constantFrom(...'an1 \t\r\n\\\'"`$#=:{~“\x85\u2028\ufeff🚲', 'null');
   const key = fc.constantFrom('a', 'null', '007', 'export', 'k'.repeat(2_000));
-  fc.assert(
+  await fc.assert(
     fc.property(key, fc.string({ unit }), (name, value) => {
       const line = writer.format({ key: Buffer.from(name), value: Buffer.from(value) });
       expect(read(writer.start + line + writer.end, { format })).toEqual([`${name}=${value}`]);

@@ -27,7 +27,7 @@ export class FrameReader {
   }
 
   take(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.headBytes < frameHeadBytes) {
         const copied = chunk.copy(this.head, this.headBytes, at);
         at += copied;

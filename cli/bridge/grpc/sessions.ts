@@ -69,11 +69,11 @@ export function watchSessions(
       session.destroy();
     });
   });
-  const [serve] = http2.listeners('stream') as StreamListener[];
+  const [serve] = http2.listeners('stream') as unknown as StreamListener[];
   if (serve === undefined)
     throw new Error('Unsupported version of grpc-js: cannot access its stream listener');
   http2.removeAllListeners('stream');
-  http2.on('stream', (stream, headers) => {
+  http2.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     // A stream that closes with a code emits an error. Only the code that serves the stream cares.
     stream.on('error', () => {});
     const path = headers[':path'] ?? '';

@@ -128,7 +128,7 @@ function replaceInvalidAuthority(block: Buffer): Buffer | null {
 
 /** Returns the offset of the `:authority` value, which is a length followed by the string. */
 function authorityAt(block: Buffer): number | null {
-  for (let at = 0; at < block.length; ) {
+  for (let at = 0; at < block.length;) {
     const first = block[at] ?? 0;
     // This is an indexed field or a table size update.
     if (first >= 128 || (first & 0xe0) === 0x20) {

@@ -237,7 +237,7 @@ export class Upstream {
   private async post(path: string, body: Uint8Array, context: CallContext): Promise<HttpResponse> {
     const { targets } = this;
     const began = performance.now();
-    for (let pauses = 0, moves = 0; ; ) {
+    for (let pauses = 0, moves = 0; ;) {
       const endpoint = targets.current;
       try {
         const reply = await this.postOnce(endpoint, path, body, context);

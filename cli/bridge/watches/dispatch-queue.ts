@@ -22,7 +22,7 @@ export function enqueueDispatch(streams: number, dispatch: () => void): void {
 
 function runSlice(): void {
   isWorking = true;
-  for (let notified = 0; notified < streamsPerSlice; ) {
+  for (let notified = 0; notified < streamsPerSlice;) {
     const next = waiting.shift();
     if (!next) break;
     notified += next.streams;

@@ -39,7 +39,7 @@ async function printCsv(connection: Connection, filter: Readonly<Record<string, 
   const { calls, timeoutMs = adminTimeoutMs } = adminEndpoint(connection);
   const first = `/admin/usage?${new URLSearchParams({ ...filter, as: 'csv' })}`;
   const printWarning = warningPrinter();
-  for (let path: string | undefined = first; path !== undefined; ) {
+  for (let path: string | undefined = first; path !== undefined;) {
     const request = { method: 'GET', path, kind: 'read' } as const;
     const page = await calls.open(request, AbortSignal.timeout(timeoutMs), /csv/);
     printWarning(page.headers);

@@ -71,7 +71,7 @@ class NodeLoad {
     activity: () => number,
     isUrgent = () => false,
   ): Promise<void> {
-    for (let quietMs = 0; this.isBusy && quietMs < postponedMs && !isUrgent(); ) {
+    for (let quietMs = 0; this.isBusy && quietMs < postponedMs && !isUrgent();) {
       const before = activity();
       await clock.yieldTurn(postponeStepMs);
       quietMs = activity() === before ? quietMs + postponeStepMs : 0;
@@ -104,7 +104,7 @@ class NodeLoad {
         echoSinceMs = nowMs;
         void echo().finally(() => (echoSinceMs = null));
       }
-      for (let waitedMs = 0; waitedMs < windowMs; ) {
+      for (let waitedMs = 0; waitedMs < windowMs;) {
         const dueMs = nowMs + probeMs;
         this.probeLostAtMs = nowMs + lostMs;
         await sleep(probeMs);

@@ -109,7 +109,7 @@ async function removeAll({ deadline }: ControlContext, files: Files, backups: re
   ]);
   let [count, refusals, size] = [0, 0, filesPerBatch];
   let detail: string | undefined;
-  for (let at = 0; at < names.length && refusals < refusalsMax; ) {
+  for (let at = 0; at < names.length && refusals < refusalsMax;) {
     const batch = names.slice(at, at + size);
     try {
       await withTimeout(remainingMs(deadline), () => files.remove(batch));

@@ -53,7 +53,7 @@ export async function awaitVoters(
   size: number,
   isWanted: () => boolean,
 ): Promise<number[]> {
-  for (const startedMs = steadyMs(); ; ) {
+  for (const startedMs = steadyMs(); ;) {
     const { voters = [foundingSlots[0]] } = newestOf(await groupStatus(env, id)) ?? {};
     const elapsedMs = steadyMs() - startedMs;
     if (voters.length >= size || elapsedMs >= waitMs || !isWanted())

@@ -266,7 +266,7 @@ export class TenantRestorer {
     const obstacle = successor ? undefined : await this.claim.findNewObstacle(entry);
     if (obstacle !== undefined) return this.skip(entry, obstacle).then(() => undefined);
     const backups = await TenantBackups.list(this.base.env, this.restore.source, entry);
-    for (let restarts = 0; restarts < failuresMax; ) {
+    for (let restarts = 0; restarts < failuresMax;) {
       if (await this.keepsRestored(backups)) return undefined;
       const { transfer, rejected } = this.loading;
       const chosen = backups.named(transfer?.backup) ?? backups.newest(rejected);

@@ -92,7 +92,7 @@ export class UnlistedTenants {
       if (index < from[0] || destination === 'none') continue;
       const purges = await readPurges(destination.open(), jurisdiction, this.source);
       const unlisted = this.unknownAmong(purges.markers.purgedNames(this.source.sharedFromMs));
-      for (let after: string | null = index === from[0] ? from[1] : ''; after !== null; ) {
+      for (let after: string | null = index === from[0] ? from[1] : ''; after !== null;) {
         const page = await pageOfBackups(destination.open(), after);
         after = page.next;
         const position: SearchPosition = after === null ? [index + 1, ''] : [index, after];

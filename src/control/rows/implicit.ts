@@ -79,7 +79,7 @@ export async function* scanAllRecords(
   pageSize: number,
 ): AsyncGenerator<Row[]> {
   const nameOf = ({ key }: Row) => key.slice(key.indexOf('/') + 1);
-  for (let after = afterName ?? ''; ; ) {
+  for (let after = afterName ?? ''; ;) {
     const read = (keyOf: typeof tenantKey, revision = 0) =>
       readPage(context, keyAfter(keyOf(after)), prefixEnd(keyOf('')), pageSize, { revision });
     const registered = await read(tenantKey);

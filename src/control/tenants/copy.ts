@@ -115,7 +115,7 @@ async function send(
   const receiver = receiverOf(copy.founders);
   const { id, place: slot } = stream;
   async function* batches() {
-    for (let { cursor } = stream; cursor !== null; ) {
+    for (let { cursor } = stream; cursor !== null;) {
       const part = await readPart(source, slot, { id, cursor, bytes: partBytes });
       cursor = part.next ?? null;
       yield { frames: part.chunks, next: { cursor } };

@@ -74,7 +74,7 @@ async function hadNameAt({ env, tenant }: Caller, name: string, atMs: number): P
   if (namedSinceMs(name, tenant) <= atMs) return true;
   if (atMs === Number.NEGATIVE_INFINITY) return false;
   const context = { env, deadline: startDeadline(null, steadyMs()) };
-  for (let revision = 0; ; ) {
+  for (let revision = 0; ;) {
     const read = () => readPage(context, tenantKey(name), '', 1, { revision });
     const [row] = (await shareLookup(env, `record ${name} ${revision}`, read)).rows;
     if (!row) return false;

@@ -50,7 +50,7 @@ function dueLeasesIn(store: Store, ranges: readonly Bounds[], time: number): str
 function leasesOfKeysIn(store: Store, ranges: readonly Bounds[], rowsMax: number): string[] | null {
   const ids: string[] = [];
   for (const range of ranges) {
-    for (const scan = new KeyScan(store, range, store.progress.revision); !scan.done; ) {
+    for (const scan = new KeyScan(store, range, store.progress.revision); !scan.done;) {
       for (const { lease } of scan.indexPage()) ids.push(lease);
       if (ids.length > store.limits.overdueChecks || scan.rowsRead > rowsMax) return null;
     }

@@ -88,7 +88,7 @@ export class Browse {
     if (!found.ok) return found;
     const { kvs } = found.response;
     const valueSizes = positions.map((position) => position.valueBytes);
-    for (let from = 0; valueBytes > 0 && from < kvs.length; ) {
+    for (let from = 0; valueBytes > 0 && from < kvs.length;) {
       yield;
       for (const to = from + batchSizeAt(valueSizes, from); from < to; from += 1) {
         const value = store.versions.find(positions[from] as ValuePosition)?.value;

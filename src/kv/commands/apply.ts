@@ -82,7 +82,7 @@ export function* applyCommands(
   const results: CommandResult[] = [];
   const bytesMax = commandBytesMax[Math.min(rulesVersion, commandBytesMax.length) - 1] ?? 0;
   const { commands } = batch;
-  for (let at = 0; at < commands.length; ) {
+  for (let at = 0; at < commands.length;) {
     store.stamp.who = batch.isByOperator(at) ? operatorName : '';
     const run = canApplyRuns(store) ? runAt(store, batch, at, bytesMax) : [];
     if (run.length > 0) {

@@ -43,7 +43,7 @@ export class TopN<T> {
       for (let start = 0; start < from.length; start += 2 * width) {
         const middle = Math.min(start + width, from.length);
         const end = Math.min(middle + width, from.length);
-        for (let left = start, right = middle; left < middle || right < end; ) {
+        for (let left = start, right = middle; left < middle || right < end;) {
           const isLeft =
             right === end ||
             (left < middle && this.compare(from[left] as T, from[right] as T) <= 0);

@@ -23,7 +23,7 @@ export function* addKeys(
 ): Generator<void, number | 'compacted'> {
   const { rowsMax, bytesMax } = limits.pages;
   let rowsRead = 0;
-  for (let after: Position | null = from; after; ) {
+  for (let after: Position | null = from; after;) {
     const first: Position = { rev: after.rev, sub: after.sub + 1 };
     let [rows, bytes] = [0, 0];
     after = null;

@@ -51,7 +51,7 @@ function* tryHash(store: Store): Generator<void, string | null> {
 
 function* addLeases(hash: Fnv64, { leases, limits }: Store): Generator<void, Pass> {
   const { changeCount } = leases;
-  for (let after: bigint | null = null; ; ) {
+  for (let after: bigint | null = null; ;) {
     const page: Lease[] = leases.page(after, limits.pages.rowsMax);
     for (const { id, grant, ttl } of page) hash.addText(`|lease ${id} ${grant} ${ttl} `);
     if (page.length < limits.pages.rowsMax) return 'done';
@@ -68,7 +68,7 @@ function* addOnces(
   first: number,
   last: number,
 ): Generator<void, Pass> {
-  for (let seq = first; seq <= last; ) {
+  for (let seq = first; seq <= last;) {
     if (progress.onceFirst > seq) return 'changed';
     const page = responses.page(seq, last, limits.pages.rowsMax);
     if (page[0]?.seq !== seq) throw new Error(`kv: answer ${seq} is missing`);
@@ -86,7 +86,7 @@ function* addRecords(hash: Fnv64, { auth, records, limits }: Store): Generator<v
   const { revision, enabled } = auth;
   const { changeCount } = records;
   if (revision > 1) hash.addText(`|auth ${revision} ${enabled} `);
-  for (let after: RecordPosition = { kind: -1, name: '', since: 0 }; ; ) {
+  for (let after: RecordPosition = { kind: -1, name: '', since: 0 }; ;) {
     const page = records.page(after, limits.pages.rowsMax);
     for (const { kind, name, since, data } of page) {
       const bytes = new TextEncoder().encode(name);

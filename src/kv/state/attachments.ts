@@ -278,7 +278,7 @@ export function* attachedKeys(
   lease: string,
   bytesMax = defaultPageLimits.bytesMax,
 ): Generator<Uint8Array[], void> {
-  for (let start: Uint8Array | null = firstKey; start; ) {
+  for (let start: Uint8Array | null = firstKey; start;) {
     const page: KeyPage = source.attachments.page(lease, [start, null], pageRows, bytesMax);
     start = page.next;
     yield stillAttached(source, lease, page.keys);
@@ -295,7 +295,7 @@ export function firstAttached(
   atMost: number,
 ): Uint8Array[] {
   const keys: Uint8Array[] = [];
-  for (let from: Uint8Array | null = start; from && keys.length < atMost; ) {
+  for (let from: Uint8Array | null = start; from && keys.length < atMost;) {
     const page: KeyPage = source.attachments.page(lease, [from, end], atMost);
     keys.push(...stillAttached(source, lease, page.keys));
     from = page.next;
@@ -305,7 +305,7 @@ export function firstAttached(
 
 /** Whether a key other than `own` is attached to the lease. */
 export function isShared(source: Source, lease: string, own: Uint8Array): boolean {
-  for (let start: Uint8Array | null = firstKey; start; ) {
+  for (let start: Uint8Array | null = firstKey; start;) {
     const page: KeyPage = source.attachments.page(lease, [start, null], 8);
     const others = page.keys.filter((key) => !bytesEqual(key, own));
     if (stillAttached(source, lease, others).length > 0) return true;

@@ -146,7 +146,7 @@ export class Calls {
     if (!this.home) return noQueues;
     return this.cached(kinds.dueCall, 'heads', () => {
       const heads: DueCall[] = [];
-      for (let from = noName; ; ) {
+      for (let from = noName; ;) {
         const [record] = this.records.from(kinds.dueCall, from, 1);
         if (!record) return heads;
         heads.push(dueCallIn(record));

@@ -126,7 +126,7 @@ export class FixedLeases {
     if (!this.isInUse) return [];
     const isWanted = (id: string) => id > after && deadlineOf(id) <= until;
     const leases: FixedLease[] = [];
-    for (let from = after > this.first ? after : this.first; leases.length < limit; ) {
+    for (let from = after > this.first ? after : this.first; leases.length < limit;) {
       const page = this.pageFor(from);
       for (const line of linesOf(page.text)) {
         const id = idOf(line);
@@ -163,7 +163,7 @@ export class FixedLeases {
   /** Like `page`, for the snapshot that was opened at `index`. */
   snapshotPage(index: number, after: string, limit: number): FixedLease[] {
     const leases: FixedLease[] = [];
-    for (let name = after; name !== lastName && leases.length < limit; ) {
+    for (let name = after; name !== lastName && leases.length < limit;) {
       const page = this.readPage(justAfter(name), index);
       leases.push(
         ...linesOf(page.text)
@@ -179,7 +179,7 @@ export class FixedLeases {
   save(snapshots: OpenSnapshots, retained: RetainedRows): void {
     if (this.unsaved.size === 0) return;
     const ids = [...this.unsaved.keys()].sort();
-    for (let at = 0; at < ids.length; ) {
+    for (let at = 0; at < ids.length;) {
       const page = this.pageFor(ids[at] as string);
       let { text } = page;
       const added: string[] = [];

@@ -201,7 +201,7 @@ export class Records {
    * row of the kind.
    */
   *containing(kind: Kind, part: Uint8Array): Generator<StateRecord[], void> {
-    for (let after = ''; ; ) {
+    for (let after = ''; ;) {
       const rows = this.sql.all(selectContaining, kind, part, after, pageRows);
       this.sql.work += rows.length;
       yield rows

@@ -239,7 +239,7 @@ export class Responses {
       const index = this.index();
       const { first, fingerprints } = index;
       const wanted = fingerprintOf(key);
-      for (let end = this.mayHave(index, wanted) ? fingerprints.length : 0; end > 0; ) {
+      for (let end = this.mayHave(index, wanted) ? fingerprints.length : 0; end > 0;) {
         end = fingerprints.lastIndexOf(wanted, end - 1);
         if (end < 0 || first + end < onceFirst) break;
         const [record] = this.recordsFrom(first + end);

@@ -17,7 +17,7 @@ const bytesPerStep = 1_024 * 1_024;
 /** Yields the IDs in batches, and an empty batch between steps. Returns how many leases are still in use. */
 export function* unusedLeases(store: Store): Generator<string[], number> {
   let keptCount = 0;
-  for (let after: string | undefined = ''; after !== undefined; ) {
+  for (let after: string | undefined = ''; after !== undefined;) {
     const unused: string[] = [];
     const unknown = new Set<string>();
     while (after !== undefined && unused.length + unknown.size < batchLeases) {

@@ -131,7 +131,7 @@ export class KeyPages implements KeyIndex {
 
   /** Yields the first page, and then every `stride`th one. */
   *every(stride: number): Generator<Page, void> {
-    for (let page = this.pageFor(noBytes); page; ) {
+    for (let page = this.pageFor(noBytes); page;) {
       yield page;
       const next = this.sql.first(selectLater, page.first, stride);
       page = next && pageOf(this.sql.first(selectHolding, next[0] as Uint8Array));
@@ -167,7 +167,7 @@ export class KeyPages implements KeyIndex {
       this.overflow,
     );
     let pending: PageUpdate | null = null;
-    for (let from = 0; from < changes.length; ) {
+    for (let from = 0; from < changes.length;) {
       const page = this.pageFor((changes[from] as WrittenKey).key);
       let to = from + 1;
       while (to < changes.length && isBefore((changes[to] as WrittenKey).key, page?.end)) to += 1;
@@ -429,7 +429,7 @@ function* allOlder(older: readonly Position[], existing: Entry | null): Generato
   yield* older;
   if (!existing) return;
   yield existing;
-  for (const reader = new OlderReader(existing); reader.next(); ) yield reader;
+  for (const reader = new OlderReader(existing); reader.next();) yield reader;
 }
 
 /** The keys of a page from `start` on, in their order. Values are views. */

@@ -52,7 +52,7 @@ export function recordsOf(row: Row): OnceRecord[] {
   ];
   if (!bytesEqual(key, packedKey)) return [{ seq, key, request, time, result }];
   const records: OnceRecord[] = [];
-  for (const reader = new ByteReader(result); !reader.isAtEnd; )
+  for (const reader = new ByteReader(result); !reader.isAtEnd;)
     records.push({
       seq: seq + records.length,
       time: reader.number(),

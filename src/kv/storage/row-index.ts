@@ -31,7 +31,7 @@ export function indexOfRow(row: Uint8Array, first: Position): string | null {
   // Distances are bigints, because the revision jump of a recovery can take them past 2^53.
   const base = integerOf(first);
   let index = '';
-  for (const reader = new RowReader(row); reader.next(); ) {
+  for (const reader = new RowReader(row); reader.next();) {
     const span = reader.start * longRowBytes + reader.end - reader.start;
     index += `${`${span}`.padStart(2 * digits, '0')}@${integerOf(reader) - base},`;
   }

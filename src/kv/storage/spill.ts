@@ -103,7 +103,7 @@ export class Spill {
   at(sub: number): Version | undefined {
     const id = this.rowOf(sub);
     if (id < 0) return undefined;
-    for (const reader = new RowReader(this.row(id)); reader.next(); )
+    for (const reader = new RowReader(this.row(id)); reader.next();)
       if (reader.sub === sub) return reader.read();
     return undefined;
   }
@@ -148,7 +148,7 @@ export class Spill {
       return compareBytes((first as Version).key, start) <= 0;
     };
     for (let id = firstRow + lowerBound(lastRow - firstRow, beginsBefore); id <= lastRow; id += 1)
-      for (const reader = new RowReader(this.row(id)); reader.next() && reader.sub <= lastSub; ) {
+      for (const reader = new RowReader(this.row(id)); reader.next() && reader.sub <= lastSub;) {
         if (reader.sub < firstSub || this.replaced.has(reader.sub)) continue;
         const version = reader.read();
         if (end && compareBytes(version.key, end) >= 0) return;

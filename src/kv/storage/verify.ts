@@ -30,7 +30,7 @@ export function compareKeys(
 ): Uint8Array | 'done' | 'mismatch' {
   let next: Uint8Array | null = start;
   // Each page counts as a quarter of the step at least, because a page of long keys has few of them.
-  for (let keys = 0; next && keys < keysMax; ) {
+  for (let keys = 0; next && keys < keysMax;) {
     const page = source.pageFor(next);
     const expected = page ? [...entriesFrom(page, next)] : [];
     const found = entriesIn(copy, next, page?.end ?? null);

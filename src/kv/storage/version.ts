@@ -228,7 +228,7 @@ function readVersion(reader: ByteReader, { rev, sub }: Position, baseTime: numbe
 }
 
 export function* versionsIn(row: Uint8Array): Generator<Version, void> {
-  for (const reader = new RowReader(row); reader.next(); ) yield reader.read();
+  for (const reader = new RowReader(row); reader.next();) yield reader.read();
 }
 
 const sample = new RowWriter();

@@ -319,7 +319,7 @@ function pack(entries: readonly Uint8Array[]): Uint8Array {
 function unpack(row: Uint8Array): Uint8Array[] {
   const view = new DataView(row.buffer, row.byteOffset, row.length);
   const entries: Uint8Array[] = [];
-  for (let at = 0; at < row.length; ) {
+  for (let at = 0; at < row.length;) {
     const begin = at + lengthBytes;
     at = begin < row.length ? begin + view.getUint32(at) : begin;
     // No entry is empty. Zeroed bytes would otherwise count as entries, and move the end of the log.

@@ -50,7 +50,7 @@ export class IntervalIndex<T> {
 
   private find(begin: string, end: string | null): T | undefined {
     if (isSingle(begin, end)) return this.single.get(begin);
-    for (let node = this.root; node; ) {
+    for (let node = this.root; node;) {
       const order = compare(begin, end, node);
       if (order === 0) return node.value;
       node = order < 0 ? node.left : node.right;

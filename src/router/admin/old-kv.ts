@@ -57,7 +57,7 @@ export async function readOldValues(call: Call, names: string[]): Promise<Respon
     return value && { ...(await readCapped(value)), metadata };
   }
   const values: Awaited<ReturnType<typeof read>>[] = [];
-  for (let size = 0; values.length < names.length && size < responseBytes; ) {
+  for (let size = 0; values.length < names.length && size < responseBytes;) {
     const next = names.slice(values.length, values.length + concurrentReads);
     values.push(...(await Promise.all(next.map(read)).catch(unavailable)));
     size = values.reduce((sum, value) => sum + (value?.size ?? 0), 0);

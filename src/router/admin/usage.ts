@@ -87,7 +87,7 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
   const items: Item[] = [];
   const invalid: InvalidRow[] = [];
   let cursor = query.cursor;
-  for (let left = tenantLimit; left > 0; ) {
+  for (let left = tenantLimit; left > 0;) {
     const limit = Math.min(left, tenantsPerRead);
     const after = cursor === null ? usedKey('') : keyAfter(usedKey(cursor));
     const rows = await readRows(call, after, prefixEnd(usedKey('')), limit);

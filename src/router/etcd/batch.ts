@@ -162,7 +162,7 @@ async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<
       ended.push(value);
       wake();
     });
-  for (let left = promises.length; left > 0; ) {
+  for (let left = promises.length; left > 0;) {
     if (ended.length === 0)
       await new Promise<void>((resolve) => {
         wake = resolve;

@@ -69,7 +69,7 @@ export function parseFirstValue(text: string, keepDigits = false): unknown {
  * malformed.
  */
 export function* values(text: string): Generator<string, void> {
-  for (let rest = text.trimStart(); rest !== ''; ) {
+  for (let rest = text.trimStart(); rest !== '';) {
     const end = firstValueEnd(rest) ?? rest.length;
     yield rest.slice(0, end);
     rest = rest.slice(end).trimStart();

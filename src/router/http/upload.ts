@@ -53,7 +53,7 @@ export class Upload {
   async drain(): Promise<void> {
     const endMs = steadyMs() + drainedMs;
     try {
-      for (let bytes = 0; !this.isFinished && bytes < drainedBytesMax; )
+      for (let bytes = 0; !this.isFinished && bytes < drainedBytesMax;)
         bytes += (await this.next(endMs - steadyMs()))?.length ?? 0;
     } catch {
       // The client has stopped sending, or has sent enough.

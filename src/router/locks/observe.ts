@@ -49,7 +49,7 @@ export async function* observe(
     const { key } = leader.kv;
     const from = leader.header.revision + 1n;
     session.watch(slot + 1, { key, rangeEnd: new Uint8Array(), from });
-    for (let keyExists = true; keyExists; ) {
+    for (let keyExists = true; keyExists;) {
       const events = await nextEvents(caller, session, slot + 1);
       if (events === null) return;
       for (const { leadership } of events) {

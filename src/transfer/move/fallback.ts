@@ -15,7 +15,9 @@ import { perIsolate } from '../../common/runtime/isolate.ts';
 import { compareBytes } from '../../common/util/bytes.ts';
 import { hasRevision, readMove } from './state.ts';
 
-type OldNamespace = Pick<KvNamespace, 'get' | 'getWithMetadata' | 'list'>;
+interface OldNamespace extends Pick<KvNamespace, 'get' | 'list'> {
+  getWithMetadata(key: string, type: 'text'): Promise<{ value: string | null; metadata: unknown }>;
+}
 
 interface Move {
   readonly db: Client;

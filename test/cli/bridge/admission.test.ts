@@ -1,6 +1,11 @@
 /** Tests the limits on the calls and bytes of all clients together. */
 import { EventEmitter, once } from 'node:events';
-import { connect, createServer, type ServerHttp2Stream } from 'node:http2';
+import {
+  connect,
+  createServer,
+  type IncomingHttpHeaders,
+  type ServerHttp2Stream,
+} from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AdmissionControl } from '../../../cli/bridge/grpc/admission.ts';
@@ -90,7 +95,7 @@ it('a response that the client does not read is reset, however late it started',
   vi.useRealTimers();
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     stream.on('error', () => {});
     admission.take(stream, headers);
     stream.once('timeout', () => {
@@ -112,7 +117,7 @@ it('unread bytes count toward the limit', async () => {
   vi.useRealTimers();
   const server = createServer({ settings: { initialWindowSize: 65_535 } }).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     stream.on('error', () => {});
     admission.take(stream, headers);
     stream.pause();

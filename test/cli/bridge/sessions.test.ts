@@ -1,6 +1,11 @@
 /** Tests which calls on an HTTP/2 connection reach gRPC. */
 import { once } from 'node:events';
-import { constants, createServer } from 'node:http2';
+import {
+  constants,
+  createServer,
+  type IncomingHttpHeaders,
+  type ServerHttp2Stream,
+} from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Server } from '@grpc/grpc-js';
 import { afterEach, expect, it } from 'vitest';
@@ -37,7 +42,7 @@ async function startServer(callsMax: number) {
     ...cancellationLimits,
     settings: { maxConcurrentStreams: streamsMax },
   });
-  http2.on('stream', (stream, headers) => {
+  http2.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     served.push(headers[':path']);
     stream.respond({ 'grpc-status': 12 }, { endStream: true });
   });

@@ -214,7 +214,7 @@ export async function restore(bytes: Buffer): Promise<Machine> {
 export async function save({ machine }: Machine, options?: Options) {
   async function* chunks() {
     machine.openSnapshot('save');
-    for (let cursor: string | null | undefined = ''; typeof cursor === 'string'; ) {
+    for (let cursor: string | null | undefined = ''; typeof cursor === 'string';) {
       const chunk = machine.readChunk('save', cursor, 256 * 1024);
       if (chunk?.data.length) yield chunk.data;
       cursor = chunk?.next;

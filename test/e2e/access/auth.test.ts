@@ -176,7 +176,7 @@ it(`${guessCount} wrong passwords are rate-limited without delaying other client
     let left = guessCount;
     const statuses: number[] = [];
     const guess = async () => {
-      for (; left > 0; ) {
+      for (; left > 0;) {
         left -= 1;
         const { status } = await fetch(`${url}/v3/auth/authenticate`, {
           method: 'POST',
@@ -189,7 +189,7 @@ it(`${guessCount} wrong passwords are rate-limited without delaying other client
     };
     const times: number[] = [];
     const otherClient = async () => {
-      for (; left > 0 || times.length < 20; ) {
+      for (; left > 0 || times.length < 20;) {
         const sentAt = performance.now();
         const { status } = await etcd.call('kv/range', { key: base64('x') }, root);
         expect(status).toBe(200);

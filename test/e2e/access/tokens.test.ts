@@ -116,7 +116,7 @@ it('a customer needs only its token, which works until it is revoked', async () 
     expect(await request('PUT', '/v1/kv/app/a', writer.token, 'x')).toMatchObject({ status: 401 });
     expect(await request('GET', '/v1/kv/app/a', writer.token)).toMatchObject({ status: 401 });
     // The watch ends, too.
-    for (let done = false; !done; ) ({ done } = await events.read());
+    for (let done = false; !done;) ({ done } = await events.read());
     expect(await request('GET', '/v1/kv/app/a', reader.token)).toMatchObject({ text: 'one' });
 
     const log = await request('GET', '/t/acme/v1/audit', admin.token);

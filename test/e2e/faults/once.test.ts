@@ -94,7 +94,7 @@ async function send(url: string, key: string, isPut: boolean): Promise<number | 
 
 async function readAll(url: string): Promise<Map<string, { version: number; revision: number }>> {
   const found = new Map<string, { version: number; revision: number }>();
-  for (let cursor: string | null = ''; cursor !== null; ) {
+  for (let cursor: string | null = ''; cursor !== null;) {
     const more = cursor === '' ? '' : `&cursor=${cursor}`;
     const result = await fetch(`${url}/v1/kv?prefix=once/&keys_only=1&limit=1000${more}`);
     const page = (await result.json()) as {

@@ -6,7 +6,7 @@
  *   npx node test/kv/released/make-logs.ts ../released
  */
 import { resolve } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeBatch } from '../../../src/kv/common/batch.ts';
 import { writeRecording } from '../../e2e/released/packed.ts';
 import { asOperator, decode, encode, samples } from '../command-samples.ts';
@@ -100,22 +100,23 @@ const anyCommand = fc.oneof(
   },
 );
 
-const randomEntries = (rules: number, numRuns: number): Entry[] =>
-  fc
-    .sample(fc.array(anyCommand, { minLength: 1, maxLength: 4 }), {
-      numRuns,
-      seed: rules + numRuns,
-    })
-    .map((commands) => [rules, commands]);
+async function randomEntries(rules: number, numRuns: number): Promise<Entry[]> {
+  const entry = fc.array(anyCommand, { minLength: 1, maxLength: 4 });
+  const entries = await fc.sample(entry, { numRuns, seed: rules + numRuns });
+  return entries.map((commands) => [rules, commands]);
+}
 
 const versions = Array.from({ length: 14 }, (_, at) => 7 + at);
 const token = asOperator(createToken(1, WRITE, ['a', 'b']));
 const count = (name: 'increment' | 'update' | 'commit') =>
   encode({ case: name, value: { increments: [{ key: bytes(name), by: 1n }] } });
 
+const long = await Promise.all(versions.map((rules) => randomEntries(rules, 60)));
+const short = await Promise.all(versions.map((rules) => randomEntries(rules, 15)));
+
 const logs = [
-  ...versions.flatMap((rules) => [
-    record(`random commands under rules ${rules}`, [[rules, [token]], ...randomEntries(rules, 60)]),
+  ...versions.flatMap((rules, at) => [
+    record(`random commands under rules ${rules}`, [[rules, [token]], ...(long[at] ?? [])]),
     // Some samples close the tenant, so each is followed by a few writes in a log of its own.
     ...Object.entries(samples).map(([name, sample]) =>
       record(`${name} under rules ${rules}`, [
@@ -125,10 +126,7 @@ const logs = [
       ]),
     ),
   ]),
-  record('a tenant that adopts each version in turn', [
-    [7, [token]],
-    ...versions.flatMap((rules) => randomEntries(rules, 15)),
-  ]),
+  record('a tenant that adopts each version in turn', [[7, [token]], ...short.flat()]),
   // A leader proposed a command again when its first entry had rules that were too old for it.
   record('second proposals', [
     [14, [count('increment')]],

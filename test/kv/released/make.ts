@@ -9,7 +9,7 @@ import { writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CommandSchema } from '../../../src/common/gen/command_pb.js';
 import { addRole, addUser, allow, deleteRole, grantRole } from '../auth/support.ts';
 import { anyDelete, anyGrant, anyPut, anyRevoke, anyTxn } from '../generate.ts';
@@ -75,7 +75,7 @@ function others(
 const machine = new Machine();
 const lines: string[] = [];
 for (let rules = 1; rules <= 6; rules += 1) {
-  const random = fc.sample(fc.array(anyCommand, { minLength: 1, maxLength: 4 }), {
+  const random = await fc.sample(fc.array(anyCommand, { minLength: 1, maxLength: 4 }), {
     numRuns: 40,
     seed: rules,
   });

@@ -107,7 +107,7 @@ test('the audit log keeps the newest entries, and is read in pages', { tags: 'lo
   for (let at = 0; at < auditEntriesMax; at += 100)
     machine.apply(...Array.from({ length: 100 }, (_, more) => changePassword('u', `${at + more}`)));
   const numbers: number[] = [];
-  for (let before = 0; ; ) {
+  for (let before = 0; ;) {
     const page = read(machine, before, 150);
     numbers.push(...page.entries.map(({ number }) => Number(number)));
     before = Number(page.before);

@@ -168,7 +168,7 @@ test("a member's snapshot includes the API tokens, but a client's backup does no
   const [backup] = from.machine.backups;
   backup?.begin('b');
   const held: string[] = [];
-  for (let cursor: string | null = ''; cursor !== null; ) {
+  for (let cursor: string | null = ''; cursor !== null;) {
     const chunk: Chunk | null | undefined = backup?.read('b', cursor, 1_000);
     held.push(Buffer.from(chunk?.data ?? []).toString('latin1'));
     cursor = chunk?.next ?? null;

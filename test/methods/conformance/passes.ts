@@ -105,7 +105,7 @@ async function advanceRevision(url: string, exchanges: readonly Exchange[]): Pro
   const [first] = exchanges;
   if (first === undefined) return;
   const gateway = new Gateway(url);
-  for (let revision = 1; revision < revisionOf(first); ) {
+  for (let revision = 1; revision < revisionOf(first);) {
     const outcome = await gateway.put('before', String(revision));
     if (!outcome.acknowledged) throw new Error(`not acknowledged: ${outcome.reason}`);
     revision = outcome.revision;

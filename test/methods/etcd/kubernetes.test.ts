@@ -101,7 +101,7 @@ describe.skipIf(version === null)(`Kubernetes ${version}`, () => {
       data: { n: '0' },
     });
     const add = async () => {
-      for (let status = 409; status === 409; ) {
+      for (let status = 409; status === 409;) {
         const { body } = await planeOf(0).request('GET', counter);
         const data = { n: String(Number(body.data.n) + 1) };
         ({ status } = await planeOf(0).request('PUT', counter, { ...body, data }));

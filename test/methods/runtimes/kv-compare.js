@@ -29,7 +29,7 @@ function randomValue(random, key) {
 
 async function listAll(kv, options) {
   const pages = [];
-  for (let next = null; next !== undefined; ) {
+  for (let next = null; next !== undefined;) {
     const { cursor, ...page } = await kv.list({ ...options, cursor: next });
     pages.push(page);
     next = cursor;

@@ -37,7 +37,7 @@ const sizeOf = ({ raw }: FakeSocket) => raw.reduce((sum, { length }) => sum + le
 /** Requests pages until none is left, and returns the events by watch slot. */
 async function readAll(fixture: TestHub, socket: FakeSocket, sizes: number[] = []) {
   const delivered = new Map<number, string[]>();
-  for (let isMore = true; isMore; ) {
+  for (let isMore = true; isMore;) {
     await fixture.settle();
     sizes.push(...socket.raw.map(({ length }) => length));
     isMore = false;

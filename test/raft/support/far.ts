@@ -19,7 +19,7 @@ export class FarGroup {
 
   /** Advances time, and starts a read at `reader` in every step. */
   passReading(ms: number, reader: string): void {
-    for (const end = this.group.now + ms; this.group.now < end; ) {
+    for (const end = this.group.now + ms; this.group.now < end;) {
       this.group.read(reader);
       this.step();
     }
@@ -27,7 +27,7 @@ export class FarGroup {
 
   /** Advances time, and returns true as soon as `isDone` does. */
   pass(ms: number, isDone: () => boolean): boolean {
-    for (const end = this.group.now + ms; this.group.now < end && !isDone(); ) this.step();
+    for (const end = this.group.now + ms; this.group.now < end && !isDone();) this.step();
     return isDone();
   }
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { utf8Text } from '../../../src/router/http/query.ts';
 
@@ -12,12 +12,12 @@ function expected(bytes: Uint8Array): string | null {
   }
 }
 
-test('decodes only valid UTF-8, including a literal replacement character', () => {
+test('decodes only valid UTF-8, including a literal replacement character', async () => {
   const text = fc
     .string({ unit: fc.constantFrom('a', 'é', '\uFFFD', '\uFEFF', '😀') })
     .map((value) => new TextEncoder().encode(value));
   const cut = fc.tuple(text, fc.nat(8)).map(([bytes, end]) => bytes.subarray(0, end));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(text, cut, fc.uint8Array({ maxLength: 8 })), (bytes) => {
       expect(utf8Text(bytes)).toBe(expected(bytes));
     }),

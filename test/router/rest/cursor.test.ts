@@ -31,7 +31,7 @@ async function put(...keys: string[]): Promise<void> {
 /** Returns all entries by following the Link header. */
 async function listAll(query: string, between = async () => {}): Promise<string[]> {
   const entries: string[] = [];
-  for (let path: string | null = `/v1/kv?${query}`; path !== null; ) {
+  for (let path: string | null = `/v1/kv?${query}`; path !== null;) {
     const response: Response = await app.request(path, {}, fake.env);
     expect(response.status).toBe(200);
     const { items, prefixes = [] } = (await response.json()) as ListPage;

@@ -1,5 +1,5 @@
 /** Generates invalid and almost valid request bodies for fuzz tests. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 const encoder = new TextEncoder();
 /** Properties that every object inherits. */

@@ -31,7 +31,7 @@ async function runRound(app: Application, round: number) {
   const ordinary = { rows: 0, requests: 0 };
   const batches: number[] = [];
   let storedBytes = 0;
-  for (const remaining = Object.entries(episodes); remaining.length > 0; ) {
+  for (const remaining = Object.entries(episodes); remaining.length > 0;) {
     for (const [name, episode] of remaining.splice(app.below(remaining.length), 1)) {
       try {
         const [{ rows }, { requests }] = [nodes, app];

@@ -82,7 +82,7 @@ export class LockChecker {
           );
       }
     };
-    for (let at = 0; at < changes.length; ) {
+    for (let at = 0; at < changes.length;) {
       const { revision } = changes[at] as KeyChange;
       checkClaimsBefore(revision);
       const before = holder;

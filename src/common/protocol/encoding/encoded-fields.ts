@@ -93,7 +93,7 @@ export function encodedList(
 /** Returns views of the items of such a message, or null if it has other fields. */
 export function itemsIn(data: Uint8Array, tag: number): Uint8Array[] | null {
   const items: Uint8Array[] = [];
-  for (let at = 0; at < data.length; ) {
+  for (let at = 0; at < data.length;) {
     const item = fieldAt(data, at, tag);
     if (item === null) return null;
     items.push(data.subarray(item.from, item.end));

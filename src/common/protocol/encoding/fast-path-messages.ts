@@ -196,7 +196,7 @@ export function readSingleKeyRange(response: Uint8Array): SingleKeyRange | null 
 
 /** All fields of a header are numbers. */
 function revisionIn(response: Uint8Array, { from, end }: Field): bigint {
-  for (let at = from; at < end; ) {
+  for (let at = from; at < end;) {
     if (response[at] === revisionTag) return BigInt(readVarint(response, at + 1).value);
     do at += 1;
     while ((response[at] ?? 0) >= 0x80);

@@ -64,7 +64,7 @@ export async function* pagesOf(
   // This many records always fit into one response, because each of them once fit into a request.
   const recordsMin = Math.floor(sizes.bytesMax / (maxRequestBytes + recordOverheadBytes));
   let recordsMax = Math.max(recordsMin, sizes.recordsFirst);
-  for (let rest: RangeRequest | null = original; rest !== null; ) {
+  for (let rest: RangeRequest | null = original; rest !== null;) {
     const next = clone(RangeRequestSchema, rest);
     if (next.limit <= 0n || next.limit > recordsMax) next.limit = BigInt(recordsMax);
     let message: Uint8Array;

@@ -49,7 +49,7 @@ export function predictedRange(
   const deleteCount = BigInt(predicted.length - puts.length);
   // Each predicted delete may hide one of the applied keys. If overdue keys hide more, the read continues.
   let step = { ...range, limit: range.limit && range.limit + deleteCount, revision };
-  for (let unwritten: KeyValue[] = []; ; ) {
+  for (let unwritten: KeyValue[] = []; ;) {
     const applied = inOneTurn(machine.range(step, false, budget));
     if (!applied) return null;
     unwritten = unwritten.concat(applied.kvs.filter((kv) => !isWritten(kv)));

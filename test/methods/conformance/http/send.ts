@@ -123,7 +123,7 @@ function parseResponse(text: string, method: string, ended: boolean): RawRespons
 
 function unchunked(raw: string): string {
   let body = '';
-  for (let rest = raw; ; ) {
+  for (let rest = raw; ;) {
     const end = rest.indexOf('\r\n');
     const size = Number.parseInt(rest.slice(0, end), 16);
     if (end < 0 || !(size > 0)) return body;

@@ -159,7 +159,7 @@ function formatMessages(
 /** An entry whose text is its index was there from the start: '3/2'. Runs of them: '3/2..9/2'. */
 export function formatEntries(entries: readonly Entry[]): string {
   const parts: string[] = [];
-  for (let at = 0; at < entries.length; ) {
+  for (let at = 0; at < entries.length;) {
     let end = at;
     while (isPlain(entries[at]) && isPlain(entries[end + 1]) && isSameTerm(entries, at, end + 1))
       end += 1;

@@ -83,7 +83,7 @@ class Scenario {
     const { fleet, random } = run;
     let isRunning = true;
     const repeat = async (pauseMs: number, table: Record<string, Choice>) => {
-      for (await fleet.sleep(random.integer(0, pauseMs)); isRunning; ) {
+      for (await fleet.sleep(random.integer(0, pauseMs)); isRunning;) {
         await run.draw(table, name);
         await fleet.sleep(random.integer(0, pauseMs));
       }
@@ -215,7 +215,7 @@ class Scenario {
 
   private async finishOperations(): Promise<void> {
     const { run } = this;
-    for (const until = Date.now() + 6 * hour; run.names.some((name) => this.hasJob(name)); ) {
+    for (const until = Date.now() + 6 * hour; run.names.some((name) => this.hasJob(name));) {
       if (Date.now() > until) throw new Violation('an operation does not finish');
       await run.fleet.sleep(minute);
     }

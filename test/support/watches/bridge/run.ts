@@ -212,7 +212,7 @@ class BridgeWatchTest {
 
   private async watchMemory(): Promise<void> {
     const { puts, workerdPid } = this.options;
-    for (let sample = 0; sample <= samples && this.hasNoViolations; ) {
+    for (let sample = 0; sample <= samples && this.hasNoViolations;) {
       if (this.isWriting && this.load.begun < (puts * sample) / samples) {
         await sleep(pollMs);
         continue;
