@@ -29,7 +29,8 @@ export function createAgent(
   admit?: (open: () => Socket) => Promise<Socket>,
 ): Agent {
   const pathOption = socketPath === undefined ? {} : { socketPath };
-  const common = { timeout: connectTimeoutMs, ...pathOption };
+  // With HTTP/2, calls would share a connection, and the service limits how many it can have.
+  const common = { timeout: connectTimeoutMs, allowH2: false, ...pathOption };
   // A connector caches TLS sessions, and a resumed session would keep an old certificate in use.
   const open: buildConnector.connector =
     typeof tls === 'function'
@@ -43,6 +44,7 @@ export function createAgent(
         )
     : open;
   return new Agent({
+    allowH2: false,
     ...(connectionsMax === null ? {} : { connections: connectionsMax }),
     // Undici uses the returned socket to cancel an attempt that is no longer needed.
     connect: (service, callback) =>

@@ -3,7 +3,9 @@
  * which calls have to wait.
  */
 
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createSecureServer } from 'node:http2';
 import {
   type AddressInfo,
   createServer,
@@ -14,7 +16,9 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
+import { request } from 'undici';
 import { beforeAll, describe, expect, it, vi } from 'vitest';
+import { createAgent } from '../../../cli/bridge/upstream/agent.ts';
 import type { Target } from '../../../cli/bridge/upstream/types.ts';
 import { Upstream } from '../../../cli/bridge/upstream/upstream.ts';
 import { testCallContext } from '../../support/call-context.ts';
@@ -141,4 +145,15 @@ it('calls that wait for locks do not block other calls, however many there are',
   await upstream.close();
   await Promise.all(locks);
   await stub.stop();
+});
+
+it('uses HTTP/1.1 with a service that also offers HTTP/2', async () => {
+  const tls = { cert: fileOf('server.pem'), key: fileOf('server.key'), allowHTTP1: true };
+  await using server = createSecureServer(tls, ({ httpVersion }, reply) => reply.end(httpVersion));
+  await once(server.listen(0, 'localhost'), 'listening');
+  const dispatcher = createAgent(null, undefined, { ca: fileOf('authority.pem') });
+  const url = `https://localhost:${(server.address() as AddressInfo).port}`;
+  const version = await (await request(url, { dispatcher })).body.text();
+  await dispatcher.destroy();
+  expect(version).toBe('1.1');
 });
