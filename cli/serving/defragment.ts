@@ -16,7 +16,7 @@ import {
   statSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import type { Database } from 'node-sqlite3-wasm';
+import { DatabaseSync } from 'node:sqlite';
 import { ownersIn } from './check-databases.ts';
 import { syncDirectory } from './cluster-file.ts';
 import {
@@ -29,14 +29,9 @@ import {
 
 const mebibytes = (bytes: number) => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 
-export async function defragmentDatabases(
-  dataDirectory: string,
-  log: (line: string) => void,
-): Promise<void> {
+export function defragmentDatabases(dataDirectory: string, log: (line: string) => void): void {
   const ids = namesIn(defragmentDirectory(dataDirectory));
   if (ids.length === 0) return;
-  // Node 20 has no SQLite of its own.
-  const { default: sqlite } = await import('node-sqlite3-wasm');
   const owners = ownersIn(dataDirectory);
   for (const id of ids) {
     const file = databaseOf(dataDirectory, id);
@@ -45,7 +40,7 @@ export async function defragmentDatabases(
     try {
       if (fileSize(file) > 0) {
         log(`${owner}: defragmenting ${file}`);
-        vacuum(file, (path) => new sqlite.Database(path, { fileMustExist: true }));
+        vacuum(file);
         syncDirectory(databasesDirectory(dataDirectory));
         log(`${owner}: defragmented from ${mebibytes(before)} to ${mebibytes(fileSize(file))}`);
       }
@@ -57,37 +52,21 @@ export async function defragmentDatabases(
   }
 }
 
-function vacuum(file: string, open: (path: string) => Database): void {
+function vacuum(file: string): void {
   const copy = `${file}.defragmented`;
-  // The library locks a file by creating a directory, which an interrupted run leaves behind.
+  // An interrupted run of 0.12.0 also leaves `.lock` directories, which handover.ts would mistake for databases.
   const removeLeftovers = () => {
     for (const path of [copy, `${copy}-journal`, `${copy}.lock`, `${file}.lock`])
       rmSync(path, { recursive: true, force: true });
-  };
-  const using = (path: string, work: (database: Database) => void) => {
-    const database = open(path);
-    try {
-      // Without shared memory, SQLite reads a write-ahead log only in this mode.
-      database.exec('PRAGMA locking_mode = EXCLUSIVE');
-      work(database);
-    } finally {
-      database.close();
-    }
   };
   removeLeftovers();
   // The `-shm` file would describe a write-ahead log that no longer exists (sqlite-file.ts).
   rmSync(`${file}-shm`, { force: true });
   try {
-    using(file, (database) => {
-      requireRoom(file, database);
-      database.run('VACUUM INTO ?', copy);
-    });
+    writeCopy(file, copy);
     // Closing has checkpointed the log. If it had failed, the log would be applied to the copy.
     if (existsSync(`${file}-wal`)) throw new Error('its write-ahead log cannot be checkpointed');
-    using(copy, (database) => {
-      const result = database.get('PRAGMA quick_check(1)')?.quick_check;
-      if (result !== 'ok') throw new Error(`the copy is damaged (${result})`);
-    });
+    checkCopy(copy);
     chmodSync(copy, statSync(file).mode);
     const descriptor = openSync(copy, 'r+');
     fsyncSync(descriptor);
@@ -98,8 +77,22 @@ function vacuum(file: string, open: (path: string) => Database): void {
   }
 }
 
-function requireRoom(file: string, database: Database): void {
-  const pragma = (name: string) => Number(database.get(`PRAGMA ${name}`)?.[name]);
+function writeCopy(file: string, copy: string): void {
+  using database = new DatabaseSync(file);
+  // In this mode, SQLite reads the write-ahead log without creating a `-shm` file.
+  database.exec('PRAGMA locking_mode = EXCLUSIVE');
+  requireRoom(file, database);
+  database.prepare('VACUUM INTO ?').run(copy);
+}
+
+function checkCopy(copy: string): void {
+  using database = new DatabaseSync(copy, { readOnly: true });
+  const result = database.prepare('PRAGMA quick_check(1)').get()?.quick_check;
+  if (result !== 'ok') throw new Error(`the copy is damaged (${result})`);
+}
+
+function requireRoom(file: string, database: DatabaseSync): void {
+  const pragma = (name: string) => Number(database.prepare(`PRAGMA ${name}`).get()?.[name]);
   const needed = (pragma('page_count') - pragma('freelist_count')) * pragma('page_size');
   const { bavail, bsize, blocks } = statfsSync(file);
   if (blocks > 0 && bavail * bsize < needed)

@@ -182,7 +182,7 @@ export async function startService(
     await refuseUsedPorts([...(isForBridge ? [] : [settings]), ...peerPorts]);
     ({ hasLostFiles } = checkDatabases(dataDirectory, !node, log));
     // This can take minutes, so it waits for a restart by the operator.
-    if (!replaced) await defragmentDatabases(dataDirectory, log);
+    if (!replaced) defragmentDatabases(dataDirectory, log);
     closeUptimeServer = await serveUptime(timeSocket, serveWorker);
     child = await spawnWorkerd(settings, worker, dataDirectory, {
       bridgeSocket,

@@ -205,11 +205,11 @@ describe('the check at startup', () => {
 });
 
 describe('a defragmentation', () => {
-  it('drops the free pages, and keeps the rows in the write-ahead log', async () => {
+  it('drops the free pages, and keeps the rows in the write-ahead log', () => {
     crashedDatabase();
     expect(fileSize(file)).toBeGreaterThan(400_000);
     serveFileRequest(data, `/defragment/${id}`);
-    await defragmentDatabases(data, () => {});
+    defragmentDatabases(data, () => {});
     expect(fileSize(file)).toBeLessThan(20_000);
     expect(readFileSync(file).includes('secret')).toBe(false);
     expect(readdirSync(dirname(file)).sort()).toEqual([`${id}.sqlite`, 'metadata.sqlite']);
@@ -220,14 +220,26 @@ describe('a defragmentation', () => {
     ]);
   });
 
-  it('keeps a file that it cannot copy, and logs the failure', async () => {
+  it('replaces the partial copy that an interrupted run left behind', () => {
+    crashedDatabase();
+    write(`${file}.defragmented`, readFileSync(file).subarray(0, 8_192));
+    write(`${file}.defragmented-journal`, new Uint8Array(512));
+    mkdirSync(`${file}.lock`);
+    serveFileRequest(data, `/defragment/${id}`);
+    defragmentDatabases(data, () => {});
+    expect(fileSize(file)).toBeLessThan(20_000);
+    expect(readdirSync(dirname(file)).sort()).toEqual([`${id}.sqlite`, 'metadata.sqlite']);
+    expect(rows()).toHaveLength(2);
+  });
+
+  it('keeps a file that it cannot copy, and logs the failure', () => {
     crashedDatabase();
     rows();
     const damaged = readFileSync(file).fill(0xff, 4_096, 8_192);
     write(file, damaged);
     serveFileRequest(data, `/defragment/${id}`);
     const lines: string[] = [];
-    await defragmentDatabases(data, (line) => lines.push(line));
+    defragmentDatabases(data, (line) => lines.push(line));
     expect(lines.at(-1)).toContain('Tenant acme, member 1: cannot defragment');
     expect(readFileSync(file).equals(damaged)).toBe(true);
     expect(readdirSync(dirname(file)).sort()).toEqual([`${id}.sqlite`, 'metadata.sqlite']);
