@@ -235,9 +235,8 @@ function refusePartialWrite(parts: readonly Part[]): void {
 }
 
 export function wireOf(txn: Txn): object {
-  // `wireIncrement` also encodes the TTL of a put or touch. Node 20 is much slower if both are spread.
-  const encode = (part: object) =>
-    wirePart(Object.assign(Object.create(null), part, wireIncrement(part)));
+  // `wireIncrement` also encodes the TTL of a put or touch.
+  const encode = (part: object) => wirePart({ ...part, ...wireIncrement(part) });
   const parts = Object.entries(txn).map(([name, list]) => [
     name,
     list?.map?.(encode) ?? list ?? undefined,

@@ -75,7 +75,8 @@ function runCallbacks(this: AbortSignal): void {
 
 /**
  * Calls `run` when the signal is aborted, or immediately if it already is. Returns a function that
- * unsubscribes. All callbacks of a signal share one listener, because Node 20 warns of a leak at eleven.
+ * unsubscribes. All callbacks of a signal share one listener, because Node searches a signal's
+ * listeners whenever one is added, which is slow with thousands of calls.
  */
 export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
   if (signal?.aborted) run();
