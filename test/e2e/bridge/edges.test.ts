@@ -168,8 +168,8 @@ const attacks: Readonly<Record<string, () => Iterable<Buffer>>> = {
 };
 
 /**
- * The memory growth allowed per attack, and per call in it. Most of it is garbage, which Node 24
- * collects later than Node 22: 17 kB per call instead of 12.
+ * The memory growth allowed per attack, and per call in it. Most of it is garbage, which V8
+ * collects late: about 8 kB per call on Node 26.
  */
 const attackBytesMax = 32 * mebibyte;
 const bytesPerCallMax = 32 * 1024;
