@@ -151,7 +151,7 @@ function storedNodes(stored: Cluster, list: string, name: string | undefined): N
   const given = list
     .split(',')
     .map((item) => item.trim().split(/=(.*)/s))
-    .map(([entry, url = '']) => (entry === name && URL.canParse(url) ? new URL(url) : null))
+    .map(([entry, url = '']) => (entry === name ? URL.parse(url) : null))
     .find((url) => url?.port === new URL(self.url).port);
   return stored.nodes.map((node) =>
     node === self && given ? { ...node, url: given.origin } : node,

@@ -159,7 +159,9 @@ class Bucket extends S3Files implements Target {
 
   /** One listing of the whole bucket costs less than one for each tenant. */
   async listCached(directory: string): Promise<File[]> {
-    this.directories ??= this.list('').then(byDirectory);
+    this.directories ??= this.list('').then((files) =>
+      Map.groupBy(files, ({ name }) => dirname(name)),
+    );
     return (await this.directories).get(directory) ?? [];
   }
 
@@ -170,16 +172,6 @@ class Bucket extends S3Files implements Target {
   pathOf(name: string): string {
     return `${this.url}/${name}`;
   }
-}
-
-function byDirectory(files: readonly File[]): Map<string, File[]> {
-  const directories = new Map<string, File[]>();
-  for (const file of files) {
-    const directory = directories.get(dirname(file.name)) ?? [];
-    directories.set(dirname(file.name), directory);
-    directory.push(file);
-  }
-  return directories;
 }
 
 /** Node's built-in `fetch` has no option for certificate authorities. */

@@ -92,9 +92,7 @@ function targetsAt(address: string): (tenant: Tenant) => Target {
     const own = variables[`BACKUP_TO${suffixOf(jurisdiction)}`]?.trim();
     if (!own && mayLeave(jurisdiction, variables)) return general;
     if (!own) throw new Error(missingDestination(jurisdiction));
-    const target = targets.get(jurisdiction) ?? targetAt(own, jurisdiction);
-    targets.set(jurisdiction, target);
-    return target;
+    return targets.getOrInsertComputed(jurisdiction, () => targetAt(own, jurisdiction));
   };
 }
 

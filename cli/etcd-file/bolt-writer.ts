@@ -32,9 +32,7 @@ export class BoltWriter {
 
   /** Creates the bucket if it does not exist yet. Its entries must be added in key order. */
   bucket(name: string): Pick<BoltTree, 'add'> {
-    const tree = this.buckets.get(name) ?? new BoltTree(this.file, pageKinds.leaf, 0);
-    this.buckets.set(name, tree);
-    return tree;
+    return this.buckets.getOrInsertComputed(name, () => new BoltTree(this.file, pageKinds.leaf, 0));
   }
 
   /** Returns the size of the database. */

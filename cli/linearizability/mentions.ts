@@ -46,11 +46,7 @@ export class Mentions {
  */
 export function mentionsByKey(operations: readonly Operation[]): Map<string, Mentions> {
   const byKey = new Map<string, Mentions>();
-  const mentionsOf = (key: string): Mentions => {
-    const mentions = byKey.get(key) ?? new Mentions();
-    byKey.set(key, mentions);
-    return mentions;
-  };
+  const mentionsOf = (key: string) => byKey.getOrInsertComputed(key, () => new Mentions());
   const acknowledged = acknowledgedPuts(operations);
   for (const operation of operations) {
     const { call, outcome } = operation;

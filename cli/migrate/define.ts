@@ -159,7 +159,7 @@ async function connect(
 /** As in etcdctl, `host:port` uses TLS if any TLS option is given. */
 function endpointOf(text: string, hasTlsOptions: boolean): URL {
   const full = text.includes('://') ? text : `${hasTlsOptions ? 'https' : 'http'}://${text}`;
-  const url = URL.canParse(full) ? new URL(full) : null;
+  const url = URL.parse(full);
   if (url?.username)
     throw new InvalidArgumentError('--from: pass the user with --user, not in the URL');
   if (!url || !/^https?:$/.test(url.protocol) || url.pathname !== '/')

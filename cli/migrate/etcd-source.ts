@@ -77,7 +77,7 @@ const channelOptions = {
   'grpc.use_local_subchannel_pool': 1,
 };
 
-/** grpc-js would send an IP address as the TLS server name, which Node.js deprecates. */
+/** grpc-js would send an IP address as the TLS server name, which Node.js rejects. */
 const noAddressAsName = { 'grpc.ssl_target_name_override': 'etcd' };
 
 const transientCodes: ReadonlySet<number> = new Set([

@@ -10,7 +10,7 @@ const loopback = ['localhost', '127.0.0.0/8', '::1'];
 /** Returns null for a direct connection. */
 export function proxyFor(url: URL, env: NodeJS.ProcessEnv = process.env): URL | null {
   const text = env.grpc_proxy || env.https_proxy || env.http_proxy || '';
-  const proxy = URL.canParse(text) ? new URL(text) : null;
+  const proxy = URL.parse(text);
   if (proxy?.protocol !== 'http:') return null;
   const listed = [env.no_grpc_proxy, env.no_proxy, env.NO_PROXY].join().toLowerCase();
   const exceptions = [...loopback, ...listed.split(/[\s,]+/).filter(Boolean)];

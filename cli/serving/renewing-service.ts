@@ -60,10 +60,7 @@ export async function startRenewingService(
   let replaced: Service | undefined;
   let restarting = Promise.resolve();
   let isStopping = false;
-  let end = (_: Exit | Error) => {};
-  const ended = new Promise<Exit | Error>((resolve) => {
-    end = resolve;
-  });
+  const { promise: ended, resolve: end } = Promise.withResolvers<Exit | Error>();
   const watchExit = (watched: Service) =>
     void watched.ended.then((exit) => watched === replaced || end(exit));
 

@@ -9,7 +9,7 @@ export interface Address {
 
 /** Throws unless `text` is a single URL without a path. */
 export function originOf(flag: string, text: string, example: string): string {
-  const url = URL.canParse(text) ? new URL(text) : null;
+  const url = URL.parse(text);
   const isKnown = url?.protocol === 'http:' || url?.protocol === 'https:';
   if (!url || !isKnown || url.href !== `${url.origin}/`)
     throw new Error(`Invalid ${flag} ${text}: expected a URL without a path, such as ${example}`);

@@ -131,8 +131,6 @@ function writeDirectly(socket: Socket, bytes: Buffer): number {
 }
 
 type Agents = (use: FileUse) => Agent;
-/** The types of older Node.js versions lack this method. */
-type PoolingAgent = Agent & { keepSocketAlive(socket: unknown): unknown };
 
 const idleSocketOf = ({ freeSockets }: Agent) =>
   Object.values(freeSockets)[0]?.findLast(({ destroyed }) => !destroyed);
@@ -144,11 +142,10 @@ const idleSocketOf = ({ freeSockets }: Agent) =>
 export function agentsFor(service: ServiceAddress): Agents {
   const open = () => new ServiceSocket().setNoDelay().connect(addressOf(service));
   const agentFor = (use: FileUse) => {
-    const agent = new Agent({ keepAlive: true, timeout: idleMsMax }) as PoolingAgent;
+    const agent = new Agent({ keepAlive: true, timeout: idleMsMax });
     agent.createConnection = admittedBy(service.files ?? unlimitedFiles, use, open) as never;
     const keep = agent.keepSocketAlive.bind(agent);
-    if (use === 'vital')
-      agent.keepSocketAlive = (socket: unknown) => !service.files?.isFull && keep(socket);
+    if (use === 'vital') agent.keepSocketAlive = (socket) => !service.files?.isFull && keep(socket);
     return agent;
   };
   const agents = {
