@@ -96,12 +96,9 @@ function readSample(line: string): ParsedSample | null {
 }
 
 function checkHistogram(name: string, samples: readonly ParsedSample[]): void {
-  const groups = new Map<string, ParsedSample[]>();
-  for (const sample of samples) {
-    const { le: _, ...rest } = sample.labels;
-    const key = JSON.stringify(Object.entries(rest).sort());
-    groups.set(key, [...(groups.get(key) ?? []), sample]);
-  }
+  const groups = Map.groupBy(samples, ({ labels: { le: _, ...rest } }) =>
+    JSON.stringify(Object.entries(rest).sort()),
+  );
   for (const [key, group] of groups) {
     const fail = (why: string) => new Error(`${name} ${key}: ${why}`);
     const buckets = group.filter((sample) => sample.name === `${name}_bucket`);

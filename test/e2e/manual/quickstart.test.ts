@@ -28,7 +28,7 @@ const slow = { timeout: waits.job };
 
 /** `…` stands for omitted text. */
 const patternOf = (shown: string) =>
-  new RegExp(`^${shown.replace(/[.*+?^${}()|[\]\\]/g, '\\$&').replaceAll('…', '.*')}$`, 'm');
+  new RegExp(`^${RegExp.escape(shown).replaceAll('…', '.*')}$`, 'm');
 
 function temporaryDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-'));

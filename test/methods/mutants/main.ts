@@ -3,7 +3,6 @@ import { parseArgs } from 'node:util';
 import { createVitest } from 'vitest/node';
 import { mutants } from './catalogue.ts';
 import {
-  escapeRegExp,
   type Mutant,
   type MutatedFile,
   mutate,
@@ -88,7 +87,7 @@ async function checkMutant(mutant: Mutant): Promise<string | null> {
   const { rule, foundBy } = mutant;
   const prefix = prefixOf(mutant);
   const paths = testFilesOf(tests, mutant);
-  const namePattern = `${prefix}.*${escapeRegExp(foundBy)}`;
+  const namePattern = `${prefix}.*${RegExp.escape(foundBy)}`;
   try {
     const change = mutate(sources, mutant);
     const baseline = baselines.get(namePattern) ?? (await runTests(paths, namePattern, null));

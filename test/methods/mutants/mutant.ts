@@ -30,7 +30,7 @@ export interface MutatedFile {
 /** Returns the file that the mutant changes, with the bug applied. `sources` maps paths to code. */
 export function mutate(sources: ReadonlyMap<string, string>, mutant: Mutant): MutatedFile {
   const { within, find, replace } = mutant;
-  const tokens = find.match(/\w+|[^\w\s]/g)?.map(escapeRegExp) ?? [];
+  const tokens = find.match(/\w+|[^\w\s]/g)?.map(RegExp.escape) ?? [];
   const pattern = new RegExp(tokens.join('\\s*'), 'g');
   const name = within.split('.').at(-1) ?? within;
   const changes: MutatedFile[] = [];
@@ -69,10 +69,6 @@ export function prefixOf({ rule }: Mutant): string {
 export function readFiles(pattern: string): Map<string, string> {
   const paths = globSync(pattern, { cwd: root }).map((path) => join(root, path));
   return new Map(paths.map((path) => [path, readFileSync(path, 'utf8')]));
-}
-
-export function escapeRegExp(text: string): string {
-  return text.replace(/[^\w\s]/g, '\\$&');
 }
 
 /** The fields of the parser's nodes that this file uses. */

@@ -1,5 +1,5 @@
 /** The admin client. The final state of a program whose name starts with `admin` includes the tenants. */
-import { collect, group } from './tools.ts';
+import { group } from './tools.ts';
 
 const only = {
   opening: ['url', 'binding'],
@@ -17,7 +17,7 @@ export const admin = {
         const { tenants } = admin();
         await tenants.create('other');
         await tenants.update('acme', { labels: { plan: 'gold' } });
-        const listed = (await collect(tenants.list())).map(({ name }) => name);
+        const listed = (await Array.fromAsync(tenants.list())).map(({ name }) => name);
         return [listed, (await tenants.delete('other')).pending, await tenants.get('other')];
       },
       async 'admin-tokens'({ admin, write }) {

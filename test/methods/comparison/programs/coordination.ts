@@ -1,7 +1,7 @@
 /** The client's watches, leases and locks, and what is built on them. */
 import { sleep } from '../../../../src/common/runtime/clock.ts';
 import { largeValue } from '../past.ts';
-import { collect, group, nothing } from './tools.ts';
+import { group, nothing } from './tools.ts';
 
 const watches = group(
   { only: { rival: ['no'] } },
@@ -19,7 +19,7 @@ const watches = group(
       void change()
         .then(() => sleep(2_000))
         .then(() => changes.return());
-      return (await collect(changes)).length;
+      return (await Array.fromAsync(changes)).length;
     },
     async config({ db, change }) {
       const config = await db.config('c/');

@@ -1,6 +1,6 @@
 /** The client's reads, writes and transactions. */
 import { largeValue } from '../past.ts';
-import { collect, group, nothing } from './tools.ts';
+import { group, nothing } from './tools.ts';
 
 const reads = group(
   {},
@@ -24,7 +24,8 @@ const reads = group(
       const range = { prefix: sized('c/', '~/') };
       const { cursor } = await db.list(range, { limit: 2 });
       // The large list reaches this limit on its second page, and the small list ends before it.
-      return (await collect(db.list(range, { cursor: cursor ?? undefined, limit: 1_005 }))).length;
+      return (await Array.fromAsync(db.list(range, { cursor: cursor ?? undefined, limit: 1_005 })))
+        .length;
     },
     inspect: async ({ db }) => [(await db.me()).scope, await db.locks(), await db.leases.list()],
   },
@@ -89,7 +90,7 @@ const writes = group(
     },
     async history({ db }) {
       const { revision } = await db.put('own', 1);
-      const changes = await collect(db.changes({ key: 'own', from: revision }));
+      const changes = await Array.fromAsync(db.changes({ key: 'own', from: revision }));
       return [changes.length, (await db.revert({ key: 'own', at: revision - 1 })).deleted];
     },
   },

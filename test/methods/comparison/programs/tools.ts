@@ -44,9 +44,3 @@ export const group = (
   Object.fromEntries(Object.entries(runs).map(([name, run]) => [name, { ...shared, run }]));
 
 export const nothing = () => {};
-
-export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const all: T[] = [];
-  for await (const item of items) all.push(item);
-  return all;
-}
