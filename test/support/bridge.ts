@@ -65,6 +65,9 @@ export async function startBridge(
 type Encoded = Uint8Array;
 const asIs = (bytes: Encoded) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
+/** The `grpcOptions` of an etcd3 client with TLS. Node rejects an IP address as the server name. */
+export const asLocalhost = { 'grpc.ssl_target_name_override': 'localhost' };
+
 /** A gRPC client whose calls are named `package.Service/Method`. */
 export class GrpcClient {
   private readonly client: Client;
@@ -75,14 +78,14 @@ export class GrpcClient {
     {
       token,
       security,
-      expectedHost,
+      expectedHost = security && 'localhost',
       waitForReady = false,
       traceparent,
       ...options
     }: ClientOptions & {
       token?: string;
       security?: ChannelCredentials;
-      /** The name to verify the server's certificate against, instead of the address. */
+      /** The name to verify the server's certificate against. Node rejects an IP address as this name. */
       expectedHost?: string;
       /** Calls wait for a connection instead of failing without one. */
       waitForReady?: boolean;

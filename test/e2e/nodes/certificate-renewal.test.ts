@@ -15,6 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Etcd3 } from 'etcd3';
 import { Agent, fetch } from 'undici';
 import { expect, it, onTestFailed, onTestFinished } from 'vitest';
+import { asLocalhost } from '../../support/bridge.ts';
 import { freePort } from '../../support/free-port.ts';
 import { untilFrames } from '../../support/nodes-load.ts';
 import { Program } from '../../support/program.ts';
@@ -205,7 +206,7 @@ it('a standalone server skips unusable files, renews all its ports, and accepts 
       certChain: Buffer.from(cert),
       privateKey: Buffer.from(key),
     };
-    const client = new Etcd3({ hosts, credentials });
+    const client = new Etcd3({ hosts, credentials, grpcOptions: asLocalhost });
     onTestFinished(() => client.close());
     return client;
   };

@@ -14,7 +14,7 @@ import type { Node } from '../../../cli/serving/cluster-file.ts';
 import { joinCluster } from '../../../cli/serving/founding.ts';
 import type { NodeOptions } from '../../../cli/serving/node-options.ts';
 import { WatchRequestSchema, WatchResponseSchema } from '../../../src/common/gen/rpc_pb.js';
-import { GrpcClient } from '../../support/bridge.ts';
+import { asLocalhost, GrpcClient } from '../../support/bridge.ts';
 import { certPath } from '../../support/cert-path.ts';
 import { optionsForNodes } from '../../support/nodes.ts';
 import { untilFrames } from '../../support/nodes-load.ts';
@@ -175,7 +175,11 @@ it.each([
   const url = await program.waitForOutput(/listening on (https:\S+)/);
   const clientOf = (name: string) => {
     const { cert: certChain, key: privateKey } = keyPairOf(name);
-    return new Etcd3({ hosts: url, credentials: { rootCertificate: ca, certChain, privateKey } });
+    return new Etcd3({
+      hosts: url,
+      credentials: { rootCertificate: ca, certChain, privateKey },
+      grpcOptions: asLocalhost,
+    });
   };
   const [alice, other] = [clientOf('alice'), clientOf('server')];
   const overHttp = new Agent({ connect: { ca, ...keyPairOf('server') } });

@@ -2,6 +2,7 @@
 import { globSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkServerIdentity } from 'node:tls';
 import { credentials } from '@grpc/grpc-js';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
@@ -98,7 +99,10 @@ class Walkthrough {
       Buffer.from(this.file(name)),
     );
     const client = new GrpcClient(this.withPorts(`127.0.0.1:${port}`), {
-      security: credentials.createSsl(ca, key, cert),
+      // The page's server certificate has only an IP address.
+      security: credentials.createSsl(ca, key, cert, {
+        checkServerIdentity: (_, server) => checkServerIdentity('127.0.0.1', server),
+      }),
     });
     try {
       const everything = { key: Buffer.of(0), rangeEnd: Buffer.of(0), keysOnly: true };
