@@ -1,5 +1,5 @@
 // A bug in workerd, without any of Quorate's code: a call that is canceled in the tick in which it is made
-// stops all timers of a Durable Object that has one pending. Seen in 1.20261208.1 and 1.20261217.1.
+// stops all timers of a Durable Object that has one pending. Seen in versions from 1.20261208.1 to 1.20270101.1.
 //
 //   npx workerd test test/e2e/stopped-timers/config.capnp
 //

@@ -15,7 +15,7 @@ import { Program } from '../../support/program.ts';
 import { waits } from '../../support/waits.ts';
 
 const shipped = installedWorkerd('workerd');
-const other = installedWorkerd(process.env.TEST_WORKERD ?? 'workerd-memory-limit');
+const other = installedWorkerd(process.env.TEST_WORKERD ?? 'workerd-latest');
 
 const freeUrl = async () => `http://127.0.0.1:${await freePort()}`;
 

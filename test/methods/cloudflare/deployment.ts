@@ -20,9 +20,8 @@ import { freePort } from '../../support/free-port.ts';
 import { checkTimers } from '../../support/stopped-timers.ts';
 import type { CallCounts, Conditions, ObjectRecord } from './platform.ts';
 
-/** The version that `quorate serve` runs has no `limits.memoryMb` (docs/decisions/overload.md). */
 const require = createRequire(import.meta.url);
-const { default: workerd } = require('workerd-memory-limit') as { default: string };
+const { default: workerd } = require('workerd') as { default: string };
 
 export interface DeploymentOptions extends Partial<Conditions> {
   /** The Worker's variables, in addition to API_TOKEN. */

@@ -10,7 +10,7 @@ const usage = `Usage: npm run test:method -- workerd PACKAGE [FILE…]
 
 Runs the tests that depend on workerd, or the given files, on another version of it.
 PACKAGE is the name or the directory of an installed copy of the npm package "workerd",
-such as workerd-memory-limit or ../next/node_modules/workerd.`;
+such as workerd-latest or ../next/node_modules/workerd.`;
 
 function refuse(problem: string): never {
   console.error(`${problem}\n\n${usage}`);
