@@ -7,7 +7,7 @@ export const root = join(fileURLToPath(import.meta.url), '..', '..', '..');
 const generated = join(root, 'src', 'common', 'gen');
 
 /** npm records the packages that it has installed in node_modules/.package-lock.json. */
-export function packagesAreInstalled(withTestTools) {
+export function packagesAreInstalled() {
   const installedFile = join(root, 'node_modules', '.package-lock.json');
   if (!existsSync(installedFile)) return false;
   const wanted = readPackages(join(root, 'package-lock.json'));
@@ -15,25 +15,10 @@ export function packagesAreInstalled(withTestTools) {
   for (const [path, entry] of Object.entries(wanted)) {
     if (path === '') continue;
     const found = installed[path];
-    const isNeeded = withTestTools ? isRequired(path, entry) : !entry.optional;
-    if (found === undefined && isNeeded) return false;
+    if (found === undefined && !entry.optional) return false;
     if (found !== undefined && found.version !== entry.version) return false;
   }
   return Object.keys(installed).every((path) => wanted[path] !== undefined);
-}
-
-/**
- * The tools' native code is in optional packages, one for each platform. `npm ci` on Node 20.18 skips
- * Vitest's and Knip's. Those for musl are never required, because workerd needs glibc.
- */
-export function isRequired(
-  path,
-  { optional, dev, os, cpu },
-  platform = process.platform,
-  arch = process.arch,
-) {
-  if (!optional) return true;
-  return Boolean(dev && os?.includes(platform) && cpu?.includes(arch) && !path.includes('musl'));
 }
 
 function readPackages(file) {

@@ -86,13 +86,6 @@ function methodOf([name, ...args]) {
   return process.exit(2);
 }
 
-/** Serving, building and deploying must not start a second installation after `npm ci`. */
-export function mayNeedTestTools([name]) {
-  return !/^(scripts\/(dev|serve|build)\.ts$|cli\/|(scripts\/)?examples\/|(create|wrangler)$)/.test(
-    name,
-  );
-}
-
 /** The arguments of a task go to its last step. */
 export function stepsOf(words) {
   const [name, ...args] = words;

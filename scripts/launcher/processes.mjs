@@ -37,24 +37,24 @@ export async function run(program, args, options = {}) {
   return code ?? signal;
 }
 
-/** Runs npm on the given Node. Its output goes to stderr, because stdout belongs to the command. */
-export function npm(node, args, { cwd = root, variables = {} } = {}) {
+/** Runs npm. Its output goes to stderr, because stdout belongs to the command. */
+export function npm(args, { cwd = root, variables = {} } = {}) {
   // The flags of the npm that runs this script are inherited as variables.
   const all = [...args, '--no-audit', '--no-fund', '--global=false', '--dry-run=false'];
   const options = { cwd, env: { ...process.env, ...variables }, stdio: ['ignore', 2, 2] };
   const script = process.env.npm_execpath ?? '';
-  if (basename(script) === 'npm-cli.js') return run(node, [script, ...all], options);
+  if (basename(script) === 'npm-cli.js') return run(process.execPath, [script, ...all], options);
   // Another package manager has started the launcher.
   if (!isWindows) return run('npm', all, options);
   // On Windows, npm is a batch file, which needs a shell. A path there cannot contain a quote.
   return run(`npm ${all.map((word) => `"${word}"`).join(' ')}`, [], { ...options, shell: true });
 }
 
-/** Replaces this process with the program where Node can, and otherwise exits as the program does. */
+/** Replaces this process with the program where that is possible, and otherwise exits as the program does. */
 export async function become(program, args) {
   process.chdir(root);
   if (!isWindows && stoppedBy === null && process.ppid === parent)
-    process.execve?.(program, [program, ...args], { ...process.env });
+    process.execve(program, [program, ...args], { ...process.env });
   exitLike(await run(program, args));
 }
 

@@ -36,7 +36,7 @@ function write(file: string, text: string): void {
 const framework = {
   'package.json': JSON.stringify({
     name: 'quorate-next',
-    engines: { node: '>=24' },
+    engines: { node: '>=26.1' },
     scripts: { start: 'next dev', types: 'wrangler types' },
     dependencies: { next: '1.0.0' },
   }),
@@ -63,7 +63,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(top, { recursive: true, force: true }));
 
-function create(args: string[], { npm = '', node = '24.11.0', zone = 'UTC', agent = '' } = {}) {
+function create(args: string[], { npm = '', zone = 'UTC' } = {}) {
   const env = {
     ...process.env,
     PATH: `${top}/bin:${process.env.PATH}`,
@@ -71,7 +71,6 @@ function create(args: string[], { npm = '', node = '24.11.0', zone = 'UTC', agen
     NPM: npm,
     TZ: zone,
     npm_execpath: '',
-    npm_config_user_agent: agent || `npm/11.0.0 node/v${node} linux x64`,
   };
   const child = spawn(process.execPath, [join(top, 'clone/scripts/create.ts'), ...args], { env });
   let output = '';
@@ -106,10 +105,10 @@ it('names the Worker and its bucket after the directory, and keeps the rest', as
       .replace('"customers"', '"shop"')
       .replace('"customers-backups"', '"shop-backups"'),
   );
-  const { dependencies, devDependencies } = JSON.parse(read('new/shop/package.json'));
+  const { dependencies, devDependencies, engines } = JSON.parse(read('new/shop/package.json'));
   expect(dependencies.quorate).toBe(`file:quorate-worker-${own.version}.tgz`);
   expect(devDependencies.wrangler).toBe(own.devDependencies.wrangler);
-  expect(devDependencies.node).toBeUndefined();
+  expect(engines).toEqual(own.engines);
   expect(read('new/shop/README.md')).toContain('npm install quorate@file:');
 });
 
@@ -191,14 +190,14 @@ it.for([
   },
 );
 
-it("completes a framework's own files, and adds a Node if the user's is too old", async () => {
-  const { status, output } = await create(['site', 'next'], { node: '20.18.1' }).done;
+it("completes a framework's own files", async () => {
+  const { status, output } = await create(['site', 'next']).done;
   expect([status, output]).toEqual([0, expect.stringMatching(/cd site\s+npm start/)]);
   expect(JSON.parse(read('site/package.json'))).toMatchObject({
     name: 'site',
-    engines: { node: '>=24' },
+    engines: { node: '>=26.1' },
     dependencies: { next: '1.0.0', quorate: expect.stringMatching(/^file:/) },
-    devDependencies: { wrangler: own.devDependencies.wrangler, node: process.versions.node },
+    devDependencies: { wrangler: own.devDependencies.wrangler },
   });
   expect(read('site/wrangler.jsonc')).toBe(
     '"name": "site", "service": "site-store", "tag": "next"',
@@ -209,13 +208,6 @@ it("completes a framework's own files, and adds a Node if the user's is too old"
   expect(read('site/README.md')).not.toContain('npm test');
   for (const name of ['.dev.vars', 'node_modules'])
     expect(existsSync(join(top, 'site', name))).toBe(false);
-});
-
-it("finds the user's Node if the package manager does not report it", async () => {
-  write('bin/node', '#!/bin/sh\necho v20.18.1\n');
-  onTestFinished(() => rmSync(join(top, 'bin/node')));
-  await create(['by-pnpm'], { agent: 'pnpm/12.31.0 npm/? node/? linux x64' }).done;
-  expect(JSON.parse(read('by-pnpm/package.json')).devDependencies.node).toBe(process.versions.node);
 });
 
 it.each([

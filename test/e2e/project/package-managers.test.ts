@@ -1,7 +1,7 @@
 // @module-tag nightly
 /** Commits a new starter project, and uses a clone of it with each real package manager. */
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -13,14 +13,15 @@ const project = join(top, 'My Projects', 'my-app');
 /** Each package manager downloads the tools into a cache of its own. */
 const timeout = 1_200_000;
 
-/** Imitates a shell outside this checkout, with the Node that runs this test. */
+/** Imitates a shell outside this checkout. */
 const env: Record<string, string | undefined> = {
   ...Object.fromEntries(
     Object.entries(process.env).filter(([name]) =>
       /^(HOME|npm_config_(registry|cache)|NODE_EXTRA_CA_CERTS|\w+_PROXY)$/i.test(name),
     ),
   ),
-  PATH: [join(top, 'bin'), ...(process.env.PATH ?? '').split(delimiter)]
+  PATH: (process.env.PATH ?? '')
+    .split(delimiter)
     .filter((path) => !path.includes('node_modules'))
     .join(delimiter),
   NO_COLOR: '1',
@@ -36,8 +37,6 @@ async function run(cwd: string, file: string, ...args: string[]): Promise<string
 }
 
 beforeAll(async () => {
-  mkdirSync(join(top, 'bin'));
-  symlinkSync(process.execPath, join(top, 'bin', 'node'));
   // Yarn does not read all of npm's settings.
   const registry = (await run(top, 'npm', 'config', 'get', 'registry')).trim();
   env.npm_config_registry = registry;
@@ -53,7 +52,7 @@ beforeAll(async () => {
 afterAll(() => rmSync(top, { recursive: true, force: true }));
 
 it.for([
-  ['npm@10.9.4', 'npm', 'ci'],
+  ['npm@12.2.3', 'npm', 'ci'],
   ['pnpm@12.31.0', 'pnpm', 'install'],
   ['yarn@1.22.22', 'yarn', 'install'],
   ['@yarnpkg/cli-dist@4.19.0', 'yarn', 'install'],

@@ -70,7 +70,7 @@ await new Stryker({
   timeoutMS: options.timeout * 3000,
   dryRunTimeoutMinutes: 60,
   tempDirName: join(directory, 'copy'),
-  ignorePatterns: ['.node', '.wrangler'],
+  ignorePatterns: ['.wrangler'],
   // Node checks no types, and Stryker would need an API that TypeScript 7 lacks to rewrite this file.
   disableTypeChecks: false,
   tsconfigFile: 'none',
