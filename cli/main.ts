@@ -1,8 +1,4 @@
-#!/usr/bin/env node
-/**
- * The entry point of the `quorate` command. The built Worker and build.json are in the same
- * directory.
- */
+/** Defines and runs the `quorate` command. The built Worker and build.json are in the same directory. */
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';

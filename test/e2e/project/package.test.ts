@@ -45,7 +45,6 @@ const run = promisify(execFile);
 const installMs = 1_200_000;
 
 const { engines, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-const versions = { 20: /^>=(20\.\d+\.\d+)$/.exec(engines.node)?.[1], 22: '22' };
 
 const packed = process.env.PACK_DESTINATION ?? tempDir;
 /** The directories in which the packages are installed. */
@@ -54,49 +53,25 @@ const clientDir = join(tempDir, 'client');
 const lightDir = join(tempDir, 'light');
 
 /**
- * By major version, a directory with that Node alone. 20 is the oldest that `engines` names.
- * The directory of `system` does not exist, so the rest of the PATH supplies the machine's own Node.
- */
-const nodesDir = join(tempDir, 'nodes');
-const nodes = {
-  20: join(nodesDir, 'node20'),
-  22: join(nodesDir, 'node22'),
-  24: join(nodesDir, 'node24'),
-  system: join(nodesDir, 'none'),
-};
-type Major = keyof typeof nodes;
-
-/**
  * Imitates a shell outside the project, without its binaries or the variables of the npm that runs
  * this test. npm may need the machine's own certificates to reach its registry.
  */
-function environment(major: Major): NodeJS.ProcessEnv {
+function environment(): NodeJS.ProcessEnv {
   const paths = (process.env.PATH ?? '').split(delimiter);
   const others = paths.filter((path) => !path.includes('node_modules'));
   const env: Record<string, string | undefined> = {
     ...process.env,
-    PATH: [nodes[major], ...others].join(delimiter),
+    PATH: others.join(delimiter),
   };
   for (const name in env)
     if (/^(npm_|INIT_CWD$|NODE(?!_EXTRA_CA_CERTS$))/i.test(name)) delete env[name];
   return env as NodeJS.ProcessEnv;
 }
 
-async function npm(major: Major, cwd: string, ...args: string[]): Promise<string> {
+async function npm(cwd: string, ...args: string[]): Promise<string> {
   const quick = ['--no-audit', '--no-fund', '--prefer-offline'];
-  const { stdout } = await run('npm', [...args, ...quick], { cwd, env: environment(major) });
+  const { stdout } = await run('npm', [...args, ...quick], { cwd, env: environment() });
   return stdout;
-}
-
-async function installNodes(): Promise<void> {
-  const { platform, arch } = process;
-  const name = `${platform === 'darwin' && arch === 'arm64' ? 'node-bin' : 'node'}-${platform}-${arch}`;
-  mkdirSync(nodes[24], { recursive: true });
-  symlinkSync(process.execPath, join(nodes[24], 'node'));
-  const aliases = ([20, 22] as const).map((major) => `node${major}@npm:${name}@${versions[major]}`);
-  await npm(24, nodesDir, 'install', '--prefix', nodesDir, ...aliases);
-  for (const major of [20, 22] as const)
-    symlinkSync(join(nodesDir, 'node_modules', `node${major}`, 'bin'), nodes[major]);
 }
 
 const tarballOf = (name: string) => join(packed, `${name}-${version}.tgz`);
@@ -109,13 +84,12 @@ async function packAndInstall(
 ): Promise<void> {
   // Skips `prepare`, which replaces files of src that other tests read. The install from git runs
   // it.
-  await npm(24, source, 'pack', '--ignore-scripts', '--pack-destination', packed);
+  await npm(source, 'pack', '--ignore-scripts', '--pack-destination', packed);
   mkdirSync(directory);
-  await npm('system', directory, 'install', '--prefix', directory, alias + tarballOf(name));
+  await npm(directory, 'install', '--prefix', directory, alias + tarballOf(name));
 }
 
 beforeAll(async () => {
-  await installNodes();
   if (!process.env.PACKAGE_IS_BUILT)
     await run(process.execPath, [join(root, 'scripts', 'build.ts')]);
   await packAndInstall('quorate', root, serverDir);
@@ -126,13 +100,12 @@ afterAll(() => rmSync(tempDir, { recursive: true, force: true }));
 
 /** Runs `npx …` in `cwd` until `use` finishes, and passes `use` the URLs that it printed. */
 async function withProgram(
-  major: Major,
   cwd: string,
   args: readonly string[],
   use: (urls: string[]) => Promise<void>,
   variables = {},
 ): Promise<void> {
-  const env = { ...environment(major), PORT: '0', DATA_DIR: `data${major}`, ...variables };
+  const env = { ...environment(), PORT: '0', DATA_DIR: 'data', ...variables };
   const npx = spawn('npx', args, { cwd, env });
   // npx can exit while the program is still writing its data directory. The pipes outlast both.
   const closed = once(npx, 'close');
@@ -222,12 +195,12 @@ const count = () => db.withLock('locks/counter', async (lock) => {
   await lock.put('count', ((await db.get('count'))?.json() ?? 0) + 1);
 });
 await Promise.all([count(), count()]);
-console.log(process.versions.node, seen.join(), (await db.get('count')).json());
+console.log(seen.join(), (await db.get('count')).json());
 `;
 
 /** The same with the CLI. */
-async function useCli(major: Major, cwd: string, url: string): Promise<void> {
-  const options = { cwd, env: { ...environment(major), QUORATE_URL: `${url}\n` } };
+async function useCli(cwd: string, url: string): Promise<void> {
+  const options = { cwd, env: { ...environment(), QUORATE_URL: `${url}\n` } };
   const bin = join(cwd, 'node_modules', '.bin', 'quorate');
   const quorate = async (...args: string[]) => (await run(bin, args, options)).stdout;
   await quorate('put', 'cli', 'leased', '--ttl', '10m');
@@ -238,6 +211,28 @@ async function useCli(major: Major, cwd: string, url: string): Promise<void> {
   } finally {
     watch.kill();
   }
+}
+
+/** An older Node may be unable to load the program, so the command must refuse before it tries. */
+async function expectRefusalOfOldNode(cwd: string): Promise<void> {
+  const preload = `
+    import { registerHooks } from 'node:module';
+    Object.defineProperty(process.versions, 'node', { value: '24.18.1' });
+    registerHooks({
+      resolve(specifier, context, next) {
+        if (/^(commander$|.\\/main-)/.test(specifier)) throw new Error('Loaded ' + specifier);
+        return next(specifier, context);
+      },
+    });`;
+  const flag = `--import=data:text/javascript,${encodeURIComponent(preload)}`;
+  const bin = join(cwd, 'node_modules', '.bin', 'quorate');
+  await expect(run('node', [flag, bin, 'version'], { cwd })).rejects.toMatchObject({
+    code: 1,
+    stdout: '',
+    stderr: expect.stringMatching(
+      /^Quorate requires Node.js 26 or later, but this is 24.18.1.*\n$/,
+    ),
+  });
 }
 
 const ownWorker = `
@@ -336,7 +331,7 @@ function saveCodeBlocks(page: string, project: string): void {
 async function runVitest(cwd: string, ...filters: string[]): Promise<string> {
   const vitest = join(root, 'node_modules', '.bin', 'vitest');
   const args = ['run', '--testTimeout=60000', ...filters];
-  const env = { ...environment(24), NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE };
+  const env = { ...environment(), NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE };
   return (await run(vitest, args, { cwd, env })).stdout;
 }
 
@@ -453,7 +448,7 @@ describe('the package quorate', () => {
       await worker.dispose();`;
     writeFileSync(join(project, 'check.mjs'), program);
     const env = {
-      ...environment(24),
+      ...environment(),
       CLOUDFLARE_CF_FETCH_ENABLED: 'false',
       WRANGLER_SEND_METRICS: 'false',
     };
@@ -506,7 +501,7 @@ describe('the package quorate', () => {
     async () => {
       const project = createProject({ example: 'customers' });
       symlinkSync(join(root, 'node_modules', '.bin'), join(project, 'node_modules', '.bin'));
-      await checkCustomersExample(project, environment(24));
+      await checkCustomersExample(project, environment());
     },
     300_000,
   );
@@ -520,7 +515,7 @@ describe('the package quorate', () => {
     expect(await runVitest(project, 'binding.test')).toContain('1 passed');
     rmSync(join(project, 'vitest.config.mts'));
     expect(await runVitest(project, 'visits.test')).toContain('2 passed');
-    const options = { cwd: project, env: environment(20) };
+    const options = { cwd: project, env: environment() };
     expect((await run('node', ['--test', 'expiry.test.mjs'], options)).stdout).toContain('pass 1');
   });
 
@@ -539,7 +534,9 @@ describe('the package quorate', () => {
       const { size } = await server.admin.tenants.get('default');
       console.log(error instanceof QuorateError, size, readdirSync(process.env.TMPDIR).length);
       ${ending}`;
-    const env = { ...environment(20), PATH: nodes[20], TMPDIR: temporary };
+    const nodeOnly = mkdtempSync(join(tempDir, 'bin-'));
+    symlinkSync(process.execPath, join(nodeOnly, 'node'));
+    const env = { ...environment(), PATH: nodeOnly, TMPDIR: temporary };
     // workerd inherits stderr, so this waits for it to exit too.
     const result = await run('node', ['--input-type=module', '-e', program], {
       cwd: empty,
@@ -553,7 +550,7 @@ describe('the package quorate', () => {
     for (const argument of ['version', '--version']) {
       const { stdout } = await run('npx', ['quorate', argument], {
         cwd: empty,
-        env: environment(20),
+        env: environment(),
       });
       expect(stdout).toBe(`${version}\n`);
     }
@@ -567,25 +564,23 @@ describe('the package quorate', () => {
       expect(installed).not.toContain(tool);
   });
 
-  it('puts, watches, leases and locks on the oldest Node that it supports', async () => {
+  it('puts, watches, leases and locks, over HTTP and gRPC', async () => {
     writeFileSync(join(empty, 'client.mjs'), clientProgram('quorate'));
-    await withProgram(20, empty, ['quorate', 'serve'], async (urls) => {
+    await withProgram(empty, ['quorate', 'serve'], async (urls) => {
       const [url = ''] = urls;
       await writeAndRead(urls);
       await useGrpc(url);
-      const client = await run('node', ['client.mjs', url], { cwd: empty, env: environment(20) });
-      expect(client.stdout).toBe(`${versions[20]} put,delete 2\n`);
-      await useCli(20, empty, url);
+      const client = await run('node', ['client.mjs', url], { cwd: empty, env: environment() });
+      expect(client.stdout).toBe('put,delete 2\n');
+      await useCli(empty, url);
     });
   });
 
-  it.each([22, 24] as const)('serves, over HTTP and gRPC, on Node %i', async (major) => {
-    await withProgram(major, empty, ['quorate', 'serve'], writeAndRead);
-  });
+  it('refuses an older Node', () => expectRefusalOfOldNode(empty));
 
   it('has the bridge, which stops listening on SIGTERM', async () => {
     const args = ['quorate', 'bridge', '--listen', '127.0.0.1:0'];
-    await withProgram(20, empty, args, async ([url = '']) => {
+    await withProgram(empty, args, async ([url = '']) => {
       expect(await isReachable(url)).toBe(true);
     });
   });
@@ -595,12 +590,12 @@ describe('the package quorate-client', () => {
   const empty = clientDir;
   const tarball = tarballOf('quorate-client');
 
-  it("puts, gets, watches and locks on the machine's own Node", async () => {
+  it('puts, gets, watches and locks', async () => {
     writeFileSync(join(empty, 'client.mjs'), clientProgram('quorate-client'));
-    await withProgram('system', serverDir, ['quorate', 'serve'], async ([url = '']) => {
-      const options = { cwd: empty, env: environment('system') };
+    await withProgram(serverDir, ['quorate', 'serve'], async ([url = '']) => {
+      const options = { cwd: empty, env: environment() };
       const { stdout } = await run('node', ['client.mjs', url], options);
-      expect(stdout).toMatch(/^[\d.]+ put,delete 2\n$/);
+      expect(stdout).toBe('put,delete 2\n');
     });
   });
 
@@ -610,15 +605,14 @@ describe('the package quorate-client', () => {
     await run(join(bin, 'attw'), [tarball, '--profile', 'esm-only', '--no-definitely-typed']);
   });
 
-  it('has no dependencies, and loads on every supported Node', async () => {
+  it('has no dependencies, requires the same Node as the full package, and loads', async () => {
     const installed = readdirSync(join(empty, 'node_modules')).filter((one) => one[0] !== '.');
     expect(installed).toEqual(['quorate-client']);
     const script = `import { connect } from 'quorate-client'; console.log(typeof connect('http://a').put)`;
-    for (const major of [20, 22, 24] as const) {
-      const args = ['--input-type=module', '-e', script];
-      const { stdout } = await run(join(nodes[major], 'node'), args, { cwd: empty });
-      expect(stdout).toBe('function\n');
-    }
+    const args = ['--input-type=module', '-e', script];
+    expect((await run('node', args, { cwd: empty })).stdout).toBe('function\n');
+    const manifest = readFileSync(join(empty, 'node_modules/quorate-client/package.json'), 'utf8');
+    expect(JSON.parse(manifest).engines).toEqual(engines);
   });
 
   it('has a main file that imports nothing, and shares its classes with other entry points', async () => {
@@ -630,7 +624,7 @@ describe('the package quorate-client', () => {
       const admin = connectAdmin({ fetch: async () => new Response() });
       await admin.tenants.get('acme').catch((error) => console.log(error instanceof QuorateError));`;
     const args = ['--input-type=module', '-e', script];
-    expect((await run(join(nodes[20], 'node'), args, { cwd: empty })).stdout).toBe('true\n');
+    expect((await run('node', args, { cwd: empty })).stdout).toBe('true\n');
   });
 
   it.each([
@@ -661,7 +655,7 @@ describe('the package quorate-worker', () => {
   const quorate = (args: string[], url = '') => {
     const options = {
       cwd: lightDir,
-      env: { ...environment(20), QUORATE_URL: url, QUORATE_TOKEN: 'sesame' },
+      env: { ...environment(), QUORATE_URL: url, QUORATE_TOKEN: 'sesame' },
     };
     return run(join(modules, '.bin', 'quorate'), args, options);
   };
@@ -686,9 +680,9 @@ describe('the package quorate-worker', () => {
     writeFileSync(join(lightDir, 'client.mjs'), clientProgram('quorate/client'));
     writeFileSync(join(lightDir, 'tenants.yaml'), 'tenants:\n  acme: {}\n');
     const use = async ([url = '']: string[]) => {
-      const options = { cwd: lightDir, env: environment(20) };
+      const options = { cwd: lightDir, env: environment() };
       expect((await run('node', ['client.mjs', url], options)).stdout).toContain('put,delete 2');
-      await useCli(20, lightDir, url);
+      await useCli(lightDir, url);
       for (const command of [
         'apply tenants.yaml',
         'export keys.yaml --values-only',
@@ -701,12 +695,14 @@ describe('the package quorate-worker', () => {
       expect((await quorate(['get', 'count', '--tenant', 'copy'], url)).stdout).toBe('2');
     };
     const variables = { API_TOKEN: 'sesame', OPEN_DEFAULT: 'true', DATA_DIR: 'data-light' };
-    await withProgram(24, serverDir, ['quorate', 'serve'], use, variables);
+    await withProgram(serverDir, ['quorate', 'serve'], use, variables);
   });
 
   it.each(['serve', 'bridge', 'migrate'])('names the full package for %s', async (command) => {
     await expect(quorate([command])).rejects.toThrow(`${command} needs the full package`);
   });
+
+  it('refuses an older Node', () => expectRefusalOfOldNode(lightDir));
 
   it('passes the test of examples/starter', async () => {
     expect(await runVitest(createProject({ example: 'starter' }, lightDir))).toContain('1 passed');
@@ -718,13 +714,13 @@ describe('the package quorate-worker', () => {
   });
 });
 
-it('npm run create writes projects that work without their fresh clone, on the oldest Node', {
+it('npm run create writes projects that work without their fresh clone', {
   tags: 'nightly',
   timeout: installMs,
 }, async () => {
   const clone = join(tempDir, 'quorate');
   await run('git', ['clone', '--quiet', root, clone]);
-  const env = { ...environment(20), NO_COLOR: '1', WRANGLER_SEND_METRICS: 'false' };
+  const env = { ...environment(), NO_COLOR: '1', WRANGLER_SEND_METRICS: 'false' };
   const npmIn = (cwd: string, ...args: string[]) => run('npm', args, { cwd, env });
   const templates = ['starter', 'customers'];
   for (const name of templates) await npmIn(clone, 'run', 'create', '--', `../my-${name}`, name);
@@ -762,6 +758,6 @@ it('npm installs it from its repository, and it serves', {
 }, async () => {
   const empty = join(tempDir, 'cloned');
   mkdirSync(empty);
-  await npm(24, empty, 'install', `git+${pathToFileURL(root)}`);
-  await withProgram(20, empty, ['quorate', 'serve'], writeAndRead);
+  await npm(empty, 'install', `git+${pathToFileURL(root)}`);
+  await withProgram(empty, ['quorate', 'serve'], writeAndRead);
 });
