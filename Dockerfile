@@ -1,6 +1,6 @@
 # See "Run in a container" in docs/operate/self-hosting.md.
-# The base image needs Node.js 24, npm and apt-get. workerd needs glibc, so Alpine does not work.
-ARG BASE_IMAGE=node:24-slim
+# The base image needs Node.js 26, npm and apt-get. workerd needs glibc, so Alpine does not work.
+ARG BASE_IMAGE=node:26-slim
 
 FROM ${BASE_IMAGE} AS build
 WORKDIR /src

@@ -42,32 +42,29 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # The oldest supported major version. The npm scripts install the newer Node that the tools need.
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
           cache: npm
       - uses: mamba-org/setup-micromamba@v3
       - run: npm ci
       - run: .ci/run ${{ matrix.part }}
 
   start:
-    name: npm start on ${{ matrix.os }} with Node ${{ matrix.node }}
+    name: npm start on ${{ matrix.os }}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
-        # With Node 20, the launcher downloads a newer one.
-        node: [20, 24]
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
       # On Windows, npm still runs its scripts with cmd.exe.
       - name: Install, start the server and store a key
         shell: bash
