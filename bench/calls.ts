@@ -1,5 +1,5 @@
 /**
- * `npx node bench/calls.ts` measures the server's CPU time for the client's calls and for large reads, beside
+ * `node bench/calls.ts` measures the server's CPU time for the client's calls and for large reads, beside
  * the nearest equivalent in etcd. Each server has one member. It needs etcd and etcdctl on the PATH.
  *
  *   --keys 100000   stored for the large reads, in a scattered order

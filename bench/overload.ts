@@ -1,5 +1,5 @@
 /**
- * `npx node bench/overload.ts`: offers lists and puts to three nodes at multiples of their capacity, and
+ * `node bench/overload.ts`: offers lists and puts to three nodes at multiples of their capacity, and
  * reports how many a second succeed. It measures etcd too, if that is on the PATH.
  *
  *   --seconds 20        of each load; only the responses in its second half count

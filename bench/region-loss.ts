@@ -1,6 +1,6 @@
 /**
  * Emulates the loss of a region under many active stores, and counts the registry's work. Each phase lasts two minutes.
- * Usage: npx node --max-semi-space-size=64 bench/region-loss.ts [--stores 300] [--every SECONDS] [--region enam] [--release]
+ * Usage: node --max-semi-space-size=64 bench/region-loss.ts [--stores 300] [--every SECONDS] [--region enam] [--release]
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { parseArgs } from 'node:util';

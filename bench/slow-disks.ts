@@ -1,5 +1,5 @@
 /**
- * `npx node bench/slow-disks.ts`: sends puts at a fixed rate to three nodes whose syncs are delayed, and to etcd. It needs
+ * `node bench/slow-disks.ts`: sends puts at a fixed rate to three nodes whose syncs are delayed, and to etcd. It needs
  * `etcd`, and `strace` with the permission to attach to a process. A preloaded library would not reach etcd's system calls.
  *
  *   --seconds 30    of each measurement, which begins after the delay has lasted ten seconds

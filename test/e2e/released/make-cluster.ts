@@ -5,7 +5,7 @@
  * and b486e2d4 (0.12.0).
  *
  *   git worktree add --detach ../released 8f5dc62 && (cd ../released && npm install)
- *   npx node test/e2e/released/make-cluster.ts ../released 0.6.0
+ *   node test/e2e/released/make-cluster.ts ../released 0.6.0
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -3,7 +3,7 @@
  * of 0.12.0 come from b486e2d4. The older Workers create stored data for tests: worker-0.9.0 comes from dc6c1eb.
  *
  *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
- *   npx node test/e2e/released/make-code.ts ../released 0.12.0
+ *   node test/e2e/released/make-code.ts ../released 0.12.0
  */
 import { readdirSync } from 'node:fs';
 import { resolve } from 'node:path';

@@ -3,7 +3,7 @@
  * released-store.test.ts expects the same responses from the current code.
  *
  *   git worktree add --detach ../released 8f5dc62 && (cd ../released && npm install)
- *   npx node test/e2e/released/make-deployment.ts ../released 0.6.0
+ *   node test/e2e/released/make-deployment.ts ../released 0.6.0
  *
  * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
  * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0), 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1),

@@ -4,13 +4,13 @@
  * two with the current code, and rolling-deploy.test.ts replaces the Worker with the current one.
  *
  *   git worktree add --detach ../released 257d64e && (cd ../released && npm install)
- *   npx node test/e2e/released/make.ts ../released
+ *   node test/e2e/released/make.ts ../released
  *
  * Given a name, it builds only the Worker: of b15a099, the last rules version without timestamps,
  * or of d4d2985, the oldest version that may run beside this one:
  *
- *   npx node test/e2e/released/make.ts ../released worker-rules-11
- *   npx node test/e2e/released/make.ts ../released worker-rules-14
+ *   node test/e2e/released/make.ts ../released worker-rules-11
+ *   node test/e2e/released/make.ts ../released worker-rules-14
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -2,7 +2,7 @@
  * Records bytes-0.12.0.json.br with the code of that release (b486e2d4), for released-bytes.test.ts.
  *
  *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
- *   npx node test/kv/released/make-bytes.ts ../released
+ *   node test/kv/released/make-bytes.ts ../released
  */
 import { resolve } from 'node:path';
 import { writeRecording } from '../../e2e/released/packed.ts';

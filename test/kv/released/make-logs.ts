@@ -3,7 +3,7 @@
  * the hash of each entry's results, and the hash of each final state. released-rules.test.ts applies them.
  *
  *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
- *   npx node test/kv/released/make-logs.ts ../released
+ *   node test/kv/released/make-logs.ts ../released
  */
 import { resolve } from 'node:path';
 import * as fc from 'fast-check';

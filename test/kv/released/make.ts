@@ -3,7 +3,7 @@
  * results. released-rules.test.ts applies them with the present code.
  *
  *   git worktree add --detach ../released 257d64e && (cd ../released && npm install)
- *   npx node test/kv/released/make.ts ../released
+ *   node test/kv/released/make.ts ../released
  */
 import { writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

@@ -3,7 +3,7 @@
  * rules 17, its router gave a key with a TTL an ordinary lease, and the stored responses show that.
  *
  *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
- *   npx node test/router/rest/released/make-ttl.ts ../released
+ *   node test/router/rest/released/make-ttl.ts ../released
  */
 import { resolve } from 'node:path';
 import { writeRecording } from '../../../e2e/released/packed.ts';
