@@ -105,7 +105,8 @@ async function withProgram(
   use: (urls: string[]) => Promise<void>,
   variables = {},
 ): Promise<void> {
-  const env = { ...environment(), PORT: '0', DATA_DIR: 'data', ...variables };
+  const DATA_DIR = mkdtempSync(join(tempDir, 'data-'));
+  const env = { ...environment(), PORT: '0', DATA_DIR, ...variables };
   const npx = spawn('npx', args, { cwd, env });
   // npx can exit while the program is still writing its data directory. The pipes outlast both.
   const closed = once(npx, 'close');
@@ -694,7 +695,7 @@ describe('the package quorate-worker', () => {
         await quorate(command.split(' '), url);
       expect((await quorate(['get', 'count', '--tenant', 'copy'], url)).stdout).toBe('2');
     };
-    const variables = { API_TOKEN: 'sesame', OPEN_DEFAULT: 'true', DATA_DIR: 'data-light' };
+    const variables = { API_TOKEN: 'sesame', OPEN_DEFAULT: 'true' };
     await withProgram(serverDir, ['quorate', 'serve'], use, variables);
   });
 
