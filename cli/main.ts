@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
+import { useOneLineErrors } from './bridge/one-line-errors.ts';
 import { argumentsAsGiven } from './commands/arguments.ts';
-import { useOneLineErrors } from './one-line-errors.ts';
 import { trimEnvironment } from './serving/environment.ts';
 import type { Compatibility, WorkerCode } from './serving/workerd-config.ts';
 

@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
+import { useOneLineErrors } from './bridge/one-line-errors.ts';
 import { defineClusterFlags } from './cluster-flags.ts';
 import { defineEtcdFlags, effectiveFlags } from './etcd-flags.ts';
 import { useLogFormat } from './log-format.ts';
-import { useOneLineErrors } from './one-line-errors.ts';
 import { exampleUrl, type Flags, planServer } from './serve/plan.ts';
 import { startServer } from './serve/start.ts';
 import { supervise } from './serve/supervise.ts';

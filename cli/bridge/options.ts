@@ -15,6 +15,7 @@ import { type TlsPolicyFlags, tlsPolicyOf } from '../serving/tls-policy.ts';
 import { originOf } from '../serving/urls.ts';
 import type { KeepAlive } from './grpc/server.ts';
 import type { Tls, TlsFiles } from './listener/connections.ts';
+import { oneLineError } from './one-line-errors.ts';
 import { targetTls } from './upstream/target-tls.ts';
 import type { Target } from './upstream/types.ts';
 
@@ -172,7 +173,7 @@ function parse(args: readonly string[]): BridgeFlags {
   try {
     return command.parse(args, { from: 'user' }).opts();
   } catch (error) {
-    throw new BadOptions((error as Error).message.replace(/^error: /, '').replace('\n', ' '));
+    throw new BadOptions(oneLineError((error as Error).message).replace(/^error: /, ''));
   }
 }
 

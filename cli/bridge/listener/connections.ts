@@ -181,7 +181,9 @@ export class Connections {
       ...contextOf(files),
       requestCert,
       rejectUnauthorized: false,
-      ALPNProtocols: ['h2', 'http/1.1'],
+      // The client's order decides. Node's fetch prefers HTTP/1.1, which costs half as much here and replaces a dead connection sooner.
+      ALPNCallback: ({ protocols }) =>
+        protocols.find((name) => name === 'h2' || name === 'http/1.1'),
       handshakeTimeout: firstBytesTimeoutMs,
       noDelay: true,
     });

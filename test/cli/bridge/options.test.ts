@@ -77,6 +77,12 @@ it.each([
   expect(() => options('--target', 'https://a', ...args)).toThrow(why);
 });
 
+it('an excess argument is not printed, because it may be a token', () => {
+  expect(() => options('--token', 'Bearer', 's3cret')).toThrow(
+    /^too many arguments.* but got 1\.$/,
+  );
+});
+
 it('a duration is spelled as in the other commands', () => {
   const { keepAlive } = options('--grpc-keepalive-interval=1d', '--grpc-keepalive-timeout=1.5s');
   expect(keepAlive).toMatchObject({ intervalMs: 86_400_000, timeoutMs: 1_500 });

@@ -3,6 +3,7 @@
  * Which clients a gRPC bridge with TLS and --trusted-ca accepts, and which errors the others get.
  */
 
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { IncomingHttpHeaders } from 'node:http';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
@@ -63,6 +64,24 @@ async function expectServed(): Promise<void> {
   expect((await get(client)).count).toBe(0n);
   client.close();
 }
+
+it.each([
+  [['http/1.1', 'h2'], 'http/1.1'],
+  [['h2', 'http/1.1'], 'h2'],
+  [['grpc-exp', 'h2'], 'h2'],
+])('a client that offers %j gets %s', async (ALPNProtocols, expected) => {
+  const pair = { cert: fileOf('alice.pem'), key: fileOf('alice.key') };
+  const socket = connect({
+    ...splitAddress(bridge.address),
+    ca: authority,
+    ...pair,
+    ALPNProtocols,
+  });
+  await once(socket, 'secureConnect');
+  const { alpnProtocol } = socket;
+  socket.destroy();
+  expect(alpnProtocol).toBe(expected);
+});
 
 /** Sends a call right after the handshake, and returns the bytes and TLS sessions received. */
 function sendRawCall(options: ConnectionOptions): Promise<{ heard: string; sessions: Buffer[] }> {
