@@ -84,6 +84,8 @@ beforeAll(async () => {
   const renamed = bundle.replace(' as RaftNode,', ' as Member,');
   writeFileSync(join(directory, 'no-export.js'), renamed);
   writeFileSync(join(directory, 'other-class.js'), renamed.replace(' as Room,', ' as RaftNode,'));
+  // Under old dates, earlier versions of workerd lack this function.
+  writeFileSync(join(directory, 'no-can-parse.js'), `URL.canParse = undefined; ${bundle}`);
   writeFileSync(join(directory, 'no-class.js'), 'export default {};');
   writeFileSync(join(directory, 'no-default.js'), 'export class RaftNode {}');
   writeFileSync(join(directory, 'stub.js'), 'export default {}; export class RaftNode {}');
@@ -129,7 +131,11 @@ const setups: [name: string, config: string, expected: RegExp, paths?: string[]]
   ],
   ['the oldest date, and no flags', dated('2022-11-30'), works],
   ['a date without streams', dated('2022-11-29'), /misconfigured.*2022-11-30/, ['watch']],
-  ['a date without URL.canParse', dated('2022-10-30'), /compatibility_date/],
+  [
+    'a date without URL.canParse',
+    dated('2022-10-30').replace('worker.ts', 'no-can-parse.js'),
+    /compatibility_date/,
+  ],
   ['a misspelled binding', changed('RAFT_NODE', 'STORE'), works],
   [
     'no binding, and a date without ctx.exports',
