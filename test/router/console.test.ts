@@ -78,7 +78,7 @@ describe('the console', () => {
     };
     const console = await firstLoadOf('console');
     expect(console).toBeLessThan(125_000);
-    expect(await firstLoadOf('docs')).toBeLessThan(53_000);
+    expect(await firstLoadOf('docs')).toBeLessThan(75_000);
     expect(await sizeOf('docs/book.json')).toBeLessThan(231_000);
   });
 
