@@ -174,7 +174,9 @@ it.for([
     const { QUORATE_BACKUPS } = await server.getWorker<{ QUORATE_BACKUPS: R2Bucket }>().getEnv();
     const files = async () => (await QUORATE_BACKUPS.list()).objects.map(({ key }) => key).join();
     await expect.poll(files, { timeout: 120_000 }).toMatch(/default/);
-    expect(server.getLogs()).toEqual([]);
+    // workerd itself logs this if an alarm is postponed just as it fires.
+    const isWorkerds = (message: string) => message.includes('SQLite alarm handler canceled');
+    expect(server.getLogs().filter(({ message }) => !isWorkerds(message))).toEqual([]);
 
     const headers = { authorization: 'Bearer QUORATE_API_TOKEN' };
     const regionsInUse = async () => {
