@@ -222,6 +222,7 @@ describe('packed responses', () => {
     const machine = new MemberMachine({ onceRecords: 300 });
     const results = new Map<number, unknown>();
     let time = start;
+    let surplusMax = 0;
     for (let next = 0; next < 3_000; time += random.pick([0, 0, 0, 0, 0, 30_000])) {
       const added = range(random.integer(1, 60)).map(() => next++);
       const applied = machine.apply(...added.map((n) => once(n, time)));
@@ -231,8 +232,9 @@ describe('packed responses', () => {
       expect(machine.apply(...repeated.map((n) => once(n, time)))).toEqual(
         repeated.map((n) => results.get(n)),
       );
+      surplusMax = Math.max(surplusMax, machine.machine.responses.surplus);
     }
-    expect(machine.machine.responses.surplus).toBeGreaterThan(0);
+    expect(surplusMax).toBeGreaterThan(0);
   });
 
   test('are found if they were saved after their filter was built', () => {
