@@ -10,6 +10,8 @@ import { checkTimers } from './stopped-timers.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const outputTimeoutMs = 60_000;
+/** A node replaces its workerd to load renewed certificates. */
+const restarts = /Restarting workerd.*?(workerd has restarted|$)/gs;
 
 interface ProgramOptions {
   readonly env?: Record<string, string>;
@@ -23,6 +25,8 @@ export class Program {
   private readonly child: ChildProcess;
   private readonly ended: Promise<unknown>;
   private output = '';
+  /** The output until the first call of `stop`. */
+  private servingOutput: string | undefined;
 
   static start(script: string, options: ProgramOptions = {}): Program {
     return new Program(script, options);
@@ -69,10 +73,11 @@ export class Program {
    * it.
    */
   async stop(signal: NodeJS.Signals): Promise<number | null> {
+    this.servingOutput ??= this.output.replace(restarts, '');
     this.child.kill(signal);
     await this.ended;
     rmSync(this.dataDir, { recursive: true, force: true });
-    checkTimers(this.output);
+    checkTimers(this.servingOutput);
     return this.child.exitCode;
   }
 }

@@ -99,6 +99,9 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   };
   // workerd may not have been started at all.
   const log = () => (existsSync(logFile) ? readFileSync(logFile, 'utf8') : '');
+  // A given directory may have the log of an earlier server.
+  let launchedAt = log().length;
+  let servingLog = '';
   let service: Service;
   try {
     service = await launch(options.port ?? (await freePort()));
@@ -106,14 +109,18 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
     throw new Error(`the server did not start; its log:\n${log()}`, { cause });
   }
   const { port } = service;
-  const stop = async () => {
+  const shutDown = async () => {
+    servingLog += log().slice(launchedAt);
     await service.stop();
-    const logged = log();
+    launchedAt = log().length;
+  };
+  const stop = async () => {
+    await shutDown();
     // The reporter fails the run for those that no test has declared.
-    for (const line of logged.match(/uncaught exception; .*/g) ?? [])
+    for (const line of log().match(/uncaught exception; .*/g) ?? [])
       process.stderr.write(`${line}\n`);
     if (options.dataDir === undefined) rmSync(dataDir, { recursive: true, force: true });
-    checkTimers(logged);
+    checkTimers(servingLog);
   };
   return {
     url: service.url,
@@ -125,7 +132,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
     stop,
     kill9: () => service.kill9(),
     async restart() {
-      await service.stop();
+      await shutDown();
       service = await launch(port);
     },
   };
