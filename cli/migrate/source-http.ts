@@ -48,8 +48,9 @@ async function get(endpoint: URL, path: string, options: SourceOptions, timeoutM
       ? { ...tlsOf(options), rejectUnauthorized: !skipsVerification }
       : {};
   const proxy = proxyFor(endpoint);
+  // gRPC always tunnels, so the proxy may not forward plain requests, and its 404 would pass for etcd's.
   const dispatcher = proxy
-    ? new ProxyAgent({ uri: proxy.href, requestTls: tls })
+    ? new ProxyAgent({ uri: proxy.href, requestTls: tls, proxyTunnel: true })
     : new Agent({ connect: tls });
   const login = user && Buffer.from(`${user.name}:${user.password}`).toString('base64');
   try {

@@ -13,6 +13,7 @@ import { reasonIn } from '../../cli/migrate/etcd-source.ts';
 import { Migration, type Status } from '../../cli/migrate/migration.ts';
 import { proxyFor } from '../../cli/migrate/proxy.ts';
 import { type Snapshot, type Source, SourceCompacted } from '../../cli/migrate/source.ts';
+import { findV2Keys } from '../../cli/migrate/source-http.ts';
 import { type Request, type Target, Tenant } from '../../cli/migrate/target.ts';
 import { QuorateError } from '../../client/index.ts';
 import {
@@ -472,6 +473,22 @@ it.each([
     const env = { https_proxy: 'http://proxy.test:3128', [name]: list };
     expect(proxyFor(new URL(`http://${host}:2379`), env) !== null).toBe(isProxied);
   }
+});
+
+it('finds v2 keys through a proxy that only tunnels', async () => {
+  const etcd = createServer((_, response) => response.end('{"node":{"dir":true,"nodes":[{}]}}'));
+  await using proxy = createServer((_, response) => response.writeHead(404).end());
+  proxy.on('connect', (_, socket) => {
+    socket.write('HTTP/1.1 200 OK\r\n\r\n');
+    etcd.emit('connection', socket);
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  vi.stubEnv('grpc_proxy', `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+  for (const name of ['no_grpc_proxy', 'no_proxy', 'NO_PROXY']) vi.stubEnv(name, '');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const endpoint = new URL('http://etcd.test:2379');
+  const options = { endpoints: [endpoint], user: null, skipsVerification: false };
+  expect(await findV2Keys(endpoint, options)).toBe(true);
 });
 
 describe("Quorate's errors", () => {
