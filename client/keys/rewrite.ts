@@ -11,6 +11,7 @@ import { fieldName } from './json.ts';
 import {
   compareOutputs,
   firstDifference,
+  hasOpaqueOutput,
   isSame,
   outputOf,
   type Path,
@@ -37,11 +38,14 @@ export async function keepUnchanged(
   const stored = parsed(item);
   const merged = merge(stored, await outputOf(item, schema), written, [], refuse);
   let result = body;
-  if (!isSame(merged, written)) {
+  const restored = firstDifference(merged, written);
+  if (restored) {
+    // The caller may have seen that field after all, and deleted it.
+    if (await hasOpaqueOutput(item, schema)) throw refuse(restored);
     result = encodeForSchema(merged, `the value of ${item.key}`) as string;
     const outputFor = (value: string) =>
       outputOf(withBody(item, value), writeSchema).catch(() => {
-        throw refuse(firstDifference(merged, written) ?? []);
+        throw refuse(restored);
       });
     const changed = await compareOutputs(outputFor, result, body);
     if (changed) throw refuse(changed);

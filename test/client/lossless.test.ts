@@ -317,6 +317,61 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     expect((await db.get('k'))?.json()).toEqual({ email: 'a@example.com', visits: 1 });
   });
 
+  /** A schema that reads the record `roles` as something else. */
+  const rolesAs = (convert: (roles: Record<string, boolean>) => unknown) =>
+    v.object({ roles: v.pipe(v.record(v.string(), v.boolean()), v.transform(convert)) });
+  const demote = () => ({ roles: { dev: true } });
+
+  test.each([
+    ['Map', (roles: object) => new Map(Object.entries(roles))],
+    ['Set', (roles: object) => new Set(Object.keys(roles))],
+    ['array', Object.entries],
+  ])('deletes an entry that the caller has seen in a %s', async (_, convert) => {
+    const { db } = inProcess();
+    await db.put('k', { roles: { admin: true, dev: true }, email: 'a@example.com' });
+    await rewrite(db, rolesAs(convert), demote);
+    expect((await db.get('k'))?.json()).toEqual({ ...demote(), email: 'a@example.com' });
+  });
+
+  test("keeps the hidden fields of a Map's values", async () => {
+    const { db } = inProcess();
+    await db.put('k', { ann: { visits: 0, note: 'a' }, bob: { visits: 0, note: 'b' } });
+    const schema = v.pipe(
+      v.record(v.string(), v.object({ visits })),
+      v.transform((users) => new Map(Object.entries(users))),
+    );
+    await rewrite(db, schema, (users) => ({ ann: visit(users.get('ann')) }));
+    expect((await db.get('k'))?.json()).toEqual({ ann: { visits: 1, note: 'a' } });
+  });
+
+  class Roles {
+    readonly kind = 'roles';
+    readonly #roles: object;
+    constructor(roles: object) {
+      this.#roles = roles;
+    }
+    has(role: string) {
+      return role in this.#roles;
+    }
+  }
+
+  test.each([
+    ['private fields', (roles: object) => new Roles(roles)],
+    ['a closure', (roles: object) => ({ has: (role: string) => role in roles })],
+    ['an object with toJSON', (roles: object) => ({ ...roles, toJSON: () => ({}) })],
+    ['an instance in a Map', (roles: object) => new Map([['all', new Roles(roles)]])],
+  ])('restores no field that the caller may have seen through %s', async (_, convert) => {
+    const { db } = inProcess();
+    const stored = { roles: { admin: true, dev: true } };
+    await db.put('k', stored);
+    await expect(rewrite(db, rolesAs(convert), demote)).rejects.toThrow('"roles.admin"');
+    expect((await db.get('k'))?.json()).toEqual(stored);
+
+    const edited = { roles: { admin: false, dev: true } };
+    await rewrite(db, rolesAs(convert), () => edited);
+    expect((await db.get('k'))?.json()).toEqual(edited);
+  });
+
   test("keeps the hidden fields of an array's elements, or throws", async () => {
     const { db } = inProcess();
     const lines = [1, 2].map((n) => ({ n, note: `note ${n}` }));
