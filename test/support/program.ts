@@ -25,7 +25,7 @@ export class Program {
   private readonly child: ChildProcess;
   private readonly ended: Promise<unknown>;
   private output = '';
-  /** The output until the first call of `stop`. */
+  /** The output until the first signal that lets the program shut down. */
   private servingOutput: string | undefined;
 
   static start(script: string, options: ProgramOptions = {}): Program {
@@ -73,11 +73,11 @@ export class Program {
    * it.
    */
   async stop(signal: NodeJS.Signals): Promise<number | null> {
-    this.servingOutput ??= this.output.replace(restarts, '');
+    if (signal !== 'SIGKILL') this.servingOutput ??= this.output;
     this.child.kill(signal);
     await this.ended;
     rmSync(this.dataDir, { recursive: true, force: true });
-    checkTimers(this.servingOutput);
+    checkTimers((this.servingOutput ?? this.output).replace(restarts, ''));
     return this.child.exitCode;
   }
 }

@@ -54,6 +54,8 @@ export interface Server {
   stop(): Promise<void>;
   /** Sends SIGKILL to workerd, and keeps the data for `restart`. */
   kill9(): Promise<void>;
+  /** Sends SIGTERM to workerd alone, as systemd does, and does not wait for its exit. */
+  terminate(): void;
   /** Stops the server if it is running, and starts it on the same port and data. */
   restart(): Promise<void>;
 }
@@ -99,8 +101,8 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   };
   // workerd may not have been started at all.
   const log = () => (existsSync(logFile) ? readFileSync(logFile, 'utf8') : '');
-  // A given directory may have the log of an earlier server.
-  let launchedAt = log().length;
+  /** Where the running workerd's log starts, or null once it is shutting down. An earlier server may have used the directory. */
+  let launchedAt: number | null = log().length;
   let servingLog = '';
   let service: Service;
   try {
@@ -109,13 +111,13 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
     throw new Error(`the server did not start; its log:\n${log()}`, { cause });
   }
   const { port } = service;
-  const shutDown = async () => {
-    servingLog += log().slice(launchedAt);
-    await service.stop();
-    launchedAt = log().length;
+  const endServing = () => {
+    if (launchedAt !== null) servingLog += log().slice(launchedAt);
+    launchedAt = null;
   };
   const stop = async () => {
-    await shutDown();
+    endServing();
+    await service.stop();
     // The reporter fails the run for those that no test has declared.
     for (const line of log().match(/uncaught exception; .*/g) ?? [])
       process.stderr.write(`${line}\n`);
@@ -131,8 +133,14 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
     log,
     stop,
     kill9: () => service.kill9(),
+    terminate() {
+      endServing();
+      process.kill(service.pid, 'SIGTERM');
+    },
     async restart() {
-      await shutDown();
+      endServing();
+      await service.stop();
+      launchedAt = log().length;
       service = await launch(port);
     },
   };

@@ -250,12 +250,12 @@ it('a node closes its sockets if workerd gets SIGTERM first, as under systemd', 
       const send = (await asPeer(server, 'default')).connect();
       expect(await send()).toBe('reply');
       // This is retried, because a signal may fall between two of the notice's requests.
-      process.kill(server.pid, 'SIGTERM');
+      server.terminate();
       await server.stop();
       expect(await send()).toBe(closedByNode);
 
       // The open request must not keep workerd alive.
-      process.kill(other.pid, 'SIGTERM');
+      other.terminate();
       await vi.waitFor(() => expect(() => process.kill(other.pid, 0)).toThrow(), waits.prompt);
     },
     async () => ({ watchesDisk: true }),

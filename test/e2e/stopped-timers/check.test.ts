@@ -30,16 +30,18 @@ it('a server reports a fault from before a restart', async () => {
   await expect(server.stop()).rejects.toThrow(report);
 });
 
-it('a server ignores the same line during a shutdown', async () => {
-  const server = await startServer({ worker });
-  const post = request(server.url, { method: 'POST', agent: false });
-  post.write('a');
-  await expect.poll(server.log).toContain('reading');
-  const restarted = server.restart();
-  await Promise.all([once(post.end(), 'response'), restarted]);
-  expect(server.log()).toContain(fault);
-  await expect(server.stop()).resolves.toBeUndefined();
-});
+it.each(['restart', 'terminate'] as const)(
+  'a server ignores the same line during %s()',
+  async (end) => {
+    const server = await startServer({ worker });
+    const post = request(server.url, { method: 'POST', agent: false });
+    post.write('a');
+    await expect.poll(server.log).toContain('reading');
+    await Promise.all([server[end](), once(post.end(), 'response')]);
+    await expect.poll(server.log).toContain(fault);
+    await expect(server.stop()).resolves.toBeUndefined();
+  },
+);
 
 /** Prints `lines`, and then the fault when it gets SIGTERM. */
 async function programThatPrints(...lines: string[]): Promise<Program> {
