@@ -38,7 +38,8 @@ export class NonRetryableError extends Error {
 
 /**
  * Defines a function for `tx.schedule` that may use `env` and `fetch`. List it in `withProcedures`. It is retried if it
- * throws, and can run again after a crash, always with the same `idempotencyKey`. Its input must be JSON.
+ * throws, or returns a `Response` with a status of 400 or more. It can also run again after a crash, always with the same
+ * `idempotencyKey`. Its input must be JSON.
  *
  * @example
  * const notify = task('notify', async (order: { id: number }, { idempotencyKey, signal }) => {

@@ -49,6 +49,14 @@ function attemptOf(platform: Platform, member: LocalMember, { id, call }: Claim)
 
 const failureOf = (error: unknown): Ending => ({ type: 'failed', error });
 
+/** `fetch` does not throw for an error status, and a short task simply returns its result. */
+function endingOf({ status, body }: Response): Ending {
+  // An unread body would keep its connection open.
+  body?.cancel().catch(() => {});
+  if (status < 400) return { type: 'succeeded' };
+  return failureOf(`it returned a response with the status ${status}`);
+}
+
 /** `untilMs` is the end of the claim. `stop` aborts the task early. */
 export async function runTask(
   platform: Platform,
@@ -75,10 +83,10 @@ export async function runTask(
     setTimeout(abandoned.resolve, leftMs + cleanUpMs),
   ];
   try {
-    await Promise.race([task.run(input, attempt, depth + 1), abandoned.promise]);
+    const result = await Promise.race([task.run(input, attempt, depth + 1), abandoned.promise]);
     // A task may return early because of its signal, and has not done its work then.
     stop.signal.throwIfAborted();
-    return { type: 'succeeded' };
+    return result instanceof Response ? endingOf(result) : { type: 'succeeded' };
   } catch (error) {
     return failureOf(stop.signal.reason ?? error);
   } finally {

@@ -248,6 +248,38 @@ withCalls(
   },
 );
 
+withCalls('a task that returns an error response has failed', async (tenant) => {
+  const responses = [new Response('down', { status: 503 }), new Response('sent')];
+  state.inTask = (_, { attempt }) => responses[attempt - 1];
+  await tenant.db.transaction((tx) => tx.schedule(notify, 'a', { id: 'a' }));
+  await tenant.sleep(second);
+  expect(await listed(tenant)).toMatchObject([
+    { error: 'it returned a response with the status 503' },
+  ]);
+  await tenant.sleep(minute);
+  expect([runsOf('a').length, await listed(tenant)]).toEqual([2, []]);
+  expect(responses.map(({ bodyUsed }) => bodyUsed)).toEqual([true, true]);
+});
+
+withCalls(
+  'a task that records its key writes once, even if it is retried days later',
+  async (tenant) => {
+    state.inTask = async (_, { db, idempotencyKey }) => {
+      await db.transaction(async (tx) => {
+        if (await tx.get(`refunds/${idempotencyKey}`)) return;
+        tx.put(`refunds/${idempotencyKey}`, '');
+        tx.increment('credits');
+      });
+      await fail();
+    };
+    await tenant.db.transaction((tx) => tx.schedule(brief, 'a', { id: 'a' }));
+    await tenant.sleep(48 * hour);
+    await tenant.db.scheduled.retry('brief', 'a');
+    await tenant.sleep(second);
+    expect([runsOf('a').length, (await tenant.db.get('credits'))?.text()]).toEqual([3, '1']);
+  },
+);
+
 withCalls('a task that returns because of its signal has failed', async (tenant) => {
   state.inTask = (_, { signal }) =>
     new Promise((resolve) => signal.addEventListener('abort', resolve));
