@@ -6,19 +6,19 @@
 import { invalid } from '../errors.ts';
 import { parse } from '../transport/shape.ts';
 import { findAmbiguousEdit } from './ambiguous-edit.ts';
-import { documentOf, inexactNumbersIn, parsed } from './item.ts';
+import { documentOf, type Item, inexactNumbersIn, parsed } from './item.ts';
 import { fieldName } from './json.ts';
+import { hasMoreFields, mayRevealRestored } from './opaque-output.ts';
 import {
   compareOutputs,
   firstDifference,
-  hasOpaqueOutput,
   isSame,
   outputOf,
   type Path,
   type Reading,
   withBody,
 } from './schema-output.ts';
-import { encodeForSchema } from './typed.ts';
+import { encodeForSchema, itemOf } from './typed.ts';
 
 type Fields = Record<string, unknown>;
 
@@ -36,13 +36,18 @@ export async function keepUnchanged(
   const json = parse(body);
   const written = json === undefined ? body : json;
   const stored = parsed(item);
-  const merged = merge(stored, await outputOf(item, schema), written, [], refuse);
+  const seen = await outputOf(item, schema);
+  const merged = merge(stored, seen, written, [], refuse);
   let result = body;
   const restored = firstDifference(merged, written);
   if (restored) {
-    // The caller may have seen that field after all, and deleted it.
-    if (await hasOpaqueOutput(item, schema)) throw refuse(restored);
     result = encodeForSchema(merged, `the value of ${item.key}`) as string;
+    if (hasMoreFields(merged, written)) {
+      const read = (each: Item) => itemOf(each.toJSON(), schema);
+      // A write with a schema of its own need not match that of the read.
+      const { value } = await read(withBody(item, result)).catch(() => read(item));
+      if (seen === undefined || mayRevealRestored(value, merged, written)) throw refuse(restored);
+    }
     const outputFor = (value: string) =>
       outputOf(withBody(item, value), writeSchema).catch(() => {
         throw refuse(restored);
@@ -74,13 +79,17 @@ function merge(
   refuse: (path: Path) => Error,
 ): unknown {
   if (covers(seen, stored)) return written;
-  if (isRecord(stored) && isRecord(seen) && isRecord(written)) {
+  if (isRecord(stored) && isRecord(written)) {
+    // The schema may have renamed the record, or turned it into a list of its entries or into a single value.
+    const seenFields = new Map(isRecord(seen) ? Object.entries(seen) : []);
     const fields = new Map(Object.entries(written));
     for (const [name, field] of Object.entries(stored)) {
-      const wasSeen = Object.hasOwn(seen, name);
-      if (!fields.has(name) && !wasSeen) fields.set(name, field);
-      else if (fields.has(name) && wasSeen)
-        fields.set(name, merge(field, seen[name], written[name], [...path, name], refuse));
+      if (fields.has(name))
+        fields.set(
+          name,
+          merge(field, seenFields.get(name), written[name], [...path, name], refuse),
+        );
+      else if (!seenFields.has(name) && !Array.isArray(seen)) fields.set(name, field);
     }
     return Object.fromEntries(fields);
   }
@@ -99,7 +108,7 @@ function mergeElements(
 ): readonly unknown[] {
   if (stored.length !== seen.length) {
     if (isSame(written, seen)) return stored;
-    const kept = new Set(written.map(textOf));
+    const kept = new Set([...written, ...seen].map(textOf));
     if (stored.every((element) => kept.has(textOf(element)))) return written;
     throw refuse(path);
   }
@@ -119,6 +128,7 @@ function mergeElements(
   const lost = stored.findIndex(
     (element, at) =>
       !found.has(at) &&
+      typeof element === 'object' &&
       !covers(seen[at], element) &&
       (hasNew || writtenTexts.includes(seenTexts[at] as string)),
   );

@@ -1,6 +1,6 @@
 /** Computes and compares what a schema returns for a stored value. */
 import { parse } from '../transport/shape.ts';
-import { prototypesOf, tagOf } from '../util/tag.ts';
+import { tagOf } from '../util/tag.ts';
 import { Item } from './item.ts';
 import type { Schema } from './schema.ts';
 import { decodeItem } from './typed.ts';
@@ -16,32 +16,26 @@ export type Path = readonly string[];
 export const withBody = (item: Item, value: string) =>
   new Item({ ...item.toJSON(), value, encoding: 'utf8' });
 
-/** Returns the schema's output as plain JSON. It is computed again, because the caller may have modified its own. */
+/**
+ * Returns the schema's output as plain JSON, or undefined if it has a cycle. It is computed again, because the caller
+ * may have modified its own.
+ */
 export async function outputOf(item: Item, schema: Schema<unknown>): Promise<unknown> {
   const { value } = await decodeItem(item, schema);
-  return parse(JSON.stringify(value, (_, part) => plainFormOf(part)));
+  try {
+    return parse(JSON.stringify(value, (_, part) => plainFormOf(part)));
+  } catch {
+    return undefined;
+  }
 }
 
-function plainFormOf(part: unknown): unknown {
+/** Converts one part of an output, so that JSON shows its contents. */
+export function plainFormOf(part: unknown): unknown {
   if (typeof part === 'bigint') return String(part);
   if (tagOf(part) === 'Set') return [...(part as Set<unknown>)];
-  return tagOf(part) === 'Map' ? Object.fromEntries(part as Map<string, unknown>) : part;
-}
-
-/** Whether the caller can see more than `outputOf` shows, as in a closure or an instance's private fields. */
-export async function hasOpaqueOutput(item: Item, schema: Schema<unknown>): Promise<boolean> {
-  return isOpaque((await decodeItem(item, schema)).value);
-}
-
-function isOpaque(output: unknown): boolean {
-  const part = plainFormOf(output);
-  if (typeof part === 'function') return true;
-  if (typeof part !== 'object' || part === null || ArrayBuffer.isView(part)) return false;
-  // A date, a URL or a decimal is a single value, but a whole object's `toJSON` may leave out fields.
-  if ('toJSON' in part && typeof part.toJSON === 'function')
-    return typeof part.toJSON() === 'object';
-  const isInstance = !Array.isArray(part) && prototypesOf(part).length > 0;
-  return isInstance || Object.values(part).some(isOpaque);
+  if (tagOf(part) !== 'Map') return part;
+  const entries = [...(part as Map<unknown, unknown>)];
+  return entries.some(([key]) => typeof key === 'object') ? entries : Object.fromEntries(entries);
 }
 
 /** Returns where the outputs for two inputs differ, apart from what the schema generates on each run. */

@@ -326,6 +326,10 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     ['Map', (roles: object) => new Map(Object.entries(roles))],
     ['Set', (roles: object) => new Set(Object.keys(roles))],
     ['array', Object.entries],
+    [
+      'Map with objects as keys',
+      (roles: object) => new Map(Object.keys(roles).map((name) => [{ name }, true])),
+    ],
   ])('deletes an entry that the caller has seen in a %s', async (_, convert) => {
     const { db } = inProcess();
     await db.put('k', { roles: { admin: true, dev: true }, email: 'a@example.com' });
@@ -357,6 +361,9 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
 
   test.each([
     ['private fields', (roles: object) => new Roles(roles)],
+    ['a built-in class', (roles: any) => new URLSearchParams(roles)],
+    ['a redacted value', (roles: object) => ({ ...roles, toJSON: () => 'redacted' })],
+    ['a cycle', (roles: any) => Object.assign(roles, { all: roles })],
     ['a closure', (roles: object) => ({ has: (role: string) => role in roles })],
     ['an object with toJSON', (roles: object) => ({ ...roles, toJSON: () => ({}) })],
     ['an instance in a Map', (roles: object) => new Map([['all', new Roles(roles)]])],
@@ -370,6 +377,54 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     const edited = { roles: { admin: false, dev: true } };
     await rewrite(db, rolesAs(convert), () => edited);
     expect((await db.get('k'))?.json()).toEqual(edited);
+  });
+
+  test('restores no field that the caller may have seen under another name', async () => {
+    const { db } = inProcess();
+    await db.put('k', { visits: 0, password: 'a' });
+    const schema = v.pipe(
+      v.object({ visits, password: v.optional(v.string()) }),
+      v.transform(({ visits, password }) => ({ visits, secret: { reveal: () => password } })),
+    );
+    await expect(rewrite(db, schema, () => ({ visits: 1 }))).rejects.toThrow('"password"');
+  });
+
+  test('keeps omitted and transformed fields beside an instance', async () => {
+    const { db } = inProcess();
+    const stored = { ...demote(), name: ' Ann ', email: 'a@example.com', visits: 0 };
+    await db.put('k', stored);
+    const name = v.pipe(v.string(), v.trim());
+    const schema = v.object({ ...rolesAs((roles) => new Roles(roles)).entries, name, visits });
+    await rewrite(db, schema, (old) => visit({ ...old, ...demote() }));
+    expect((await db.get('k'))?.json()).toEqual(visit(stored));
+  });
+
+  test('keeps the omitted fields of a record that the schema renames', async () => {
+    const { db } = inProcess();
+    const stored = { user_info: { name: 'Ann', email: 'a@example.com' }, visits: 0 };
+    await db.put('k', stored);
+    const schema = v.pipe(
+      v.object({ user_info: v.object({ name: v.string() }), visits }),
+      v.transform(({ user_info, visits }) => ({ user: user_info, visits })),
+    );
+    await rewrite(db, schema, ({ user, visits }) => visit({ user_info: user, visits }));
+    expect((await db.get('k'))?.json()).toEqual(visit(stored));
+  });
+
+  test.each([
+    [
+      ['a', 'a', 'b'],
+      v.pipe(
+        v.array(v.string()),
+        v.transform((tags) => new Set(tags)),
+      ),
+    ],
+    [[' a', 'b'], v.array(v.pipe(v.string(), v.trim()))],
+  ])('replaces an element of %j, which hides nothing', async (tags, schema) => {
+    const { db } = inProcess();
+    await db.put('k', { tags });
+    await rewrite(db, v.object({ tags: schema }), () => ({ tags: ['b', 'c'] }));
+    expect((await db.get('k'))?.json()).toEqual({ tags: ['b', 'c'] });
   });
 
   test("keeps the hidden fields of an array's elements, or throws", async () => {
@@ -393,6 +448,20 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
       expect((await db.get('k'))?.text()).toBe(stored);
     },
   );
+});
+
+test('a transaction that writes with a newer schema keeps the fields that both omit', async () => {
+  const { db } = inProcess();
+  await db.put('k', { name: 'Ann', email: 'a@example.com' });
+  await db.transaction(async (tx) => {
+    const old = await tx.get('k', { schema: v.object({ name: v.string() }) });
+    tx.put(
+      'k',
+      { names: [String(old?.value.name)] },
+      { schema: v.object({ names: v.array(v.string()) }) },
+    );
+  });
+  expect((await db.get('k'))?.json()).toEqual({ names: ['Ann'], email: 'a@example.com' });
 });
 
 test('json() refuses an integer that JavaScript would change, and rounds decimals', async () => {
