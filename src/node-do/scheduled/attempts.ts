@@ -53,7 +53,7 @@ const failureOf = (error: unknown): Ending => ({ type: 'failed', error });
 function endingOf({ status, body }: Response): Ending {
   // An unread body would keep its connection open.
   body?.cancel().catch(() => {});
-  if (status < 400) return { type: 'succeeded' };
+  if (status >= 200 && status < 400) return { type: 'succeeded' };
   return failureOf(`it returned a response with the status ${status}`);
 }
 
