@@ -17,13 +17,20 @@ export const accepted: readonly Accepted[] = [
       'A router with an old ID no longer refuses the first request. All requests are transactions, so the fault strikes the next one.',
   },
   {
+    when: 'http-if-match,rival=yes,past=restored,opening=store-id,router=stale',
+    example: 'client=new',
+    symptom: /^503 not-ready \(not-applied\) became 412 /,
+    reason:
+      'A router with an old ID no longer refuses the first request, so the program gets as far as its conflict with the rival.',
+  },
+  {
     when: 'increment|*,past=restored|name-reused,router=stale,fault=lost-response|stall|stalled-body|502|503,lasts=route|always',
     symptom: /^the state has/,
     reason:
       'A router with an old ID refuses the first attempt, and every response is lost. The outcome is unknown in both builds, but `once` now lets the client retry.',
   },
   {
-    when: 'lock-handle,fault=stall|stalled-body|lost-response,lasts=route|always',
+    when: 'lock-handle|elect,fault=stall|stalled-body|lost-response|lost-request,lasts=route|always',
     example: 'rival=yes,step=5',
     symptom: /^the state has nothing instead of locks\//,
     reason:
@@ -57,7 +64,7 @@ export const accepted: readonly Accepted[] = [
       'Both builds reject a JWT with a generated ID on a path without a tenant. With `once`, the client retries, and so learns of that.',
   },
   {
-    when: 'update,headers=dropped|id-dropped,fault=429|lost-request,lasts=route|always',
+    when: 'update,headers=dropped|id-dropped,fault=429|lost-request|404,lasts=route|always',
     example: 'step=2',
     symptom: /^the state has|^a success became not-quorate/,
     reason:
