@@ -16,7 +16,7 @@ import {
   type MemberRequest,
 } from '../../src/common/gen/member_pb.js';
 import { RangeRequestSchema, TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
-import type { Cluster } from '../sim/cluster.ts';
+import { Cluster } from '../sim/cluster.ts';
 import {
   getOp,
   messageKinds,
@@ -129,6 +129,24 @@ describe('the age of a serializable read', () => {
     expect(renewed ?? Number.POSITIVE_INFINITY).toBeLessThan(10);
     await cluster.world.pass(1_000);
     expect(ageIn(await read(cluster, 2))).toBeGreaterThan(1_000);
+  });
+
+  it('is known whenever the clock ticks during a turn, as it does outside Cloudflare', async () => {
+    const cluster = new Cluster();
+    let [tickedMs, readingsLeft] = [0, -1];
+    const now = () => {
+      if (readingsLeft-- === 0) tickedMs += 1;
+      return cluster.now(1) + tickedMs;
+    };
+    cluster.overrides = ({ slot }) => (slot === 1 ? { now, wallTime: now } : {});
+    await put(cluster, 1, 'a', '1');
+    for (let tickAt = 0; readingsLeft < 0; tickAt++) {
+      await cluster.world.pass(1_000);
+      readingsLeft = tickAt;
+      const reply = await read(cluster, 1, { maxStalenessMs: 500 });
+      expect([tickAt, valueIn(reply), ageIn(reply)]).toEqual([tickAt, '1', expect.any(Number)]);
+    }
+    expect(tickedMs).toBeGreaterThan(2);
   });
 
   it('is not reported for a linearizable read', async () => {

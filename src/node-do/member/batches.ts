@@ -93,7 +93,9 @@ export class BatchFlusher implements Component {
   private flushReads(now: number): boolean {
     const at = this.reads.flushAt(now);
     if (at === null || now < at) return false;
-    const batch = this.reads.takeBatch(now, this.platform.wallTime());
+    // The wall clock is read first. If it ticked after the steady one was read, it would seem to have been set back since.
+    const wallTime = this.platform.wallTime();
+    const batch = this.reads.takeBatch(this.platform.now(), wallTime);
     if (!this.member.core.readIndex(batch, now)) this.reads.drop(batch);
     return true;
   }
