@@ -11,7 +11,7 @@ export function mayRevealRestored(output: unknown, merged: unknown, written: unk
   if (merged !== undefined && !hasMoreFields(merged, written)) return false;
   const part = plainFormOf(output);
   if (!isObject(part)) return typeof part === 'function';
-  if (/^(Date|URL|Uint8Array)$/.test(tagOf(part))) return false;
+  if (ArrayBuffer.isView(part) || /^(Date|URL|Temporal\..+)$/.test(tagOf(part))) return false;
   if ('toJSON' in part || (!Array.isArray(part) && prototypesOf(part).length > 0)) return true;
   return Object.entries(part).some(([name, field]) =>
     mayRevealRestored(field, fieldOf(merged, name), fieldOf(written, name)),

@@ -79,17 +79,18 @@ function merge(
   refuse: (path: Path) => Error,
 ): unknown {
   if (covers(seen, stored)) return written;
-  if (isRecord(stored) && isRecord(written)) {
-    // The schema may have renamed the record, or turned it into a list of its entries or into a single value.
-    const seenFields = new Map(isRecord(seen) ? Object.entries(seen) : []);
+  // The output has nothing at this path if the schema has renamed the record.
+  if (isRecord(stored) && isRecord(written) && (isRecord(seen) || seen === undefined)) {
+    const seenFields = new Map(Object.entries(seen ?? {}));
     const fields = new Map(Object.entries(written));
     for (const [name, field] of Object.entries(stored)) {
+      const at = [...path, name];
       if (fields.has(name))
-        fields.set(
-          name,
-          merge(field, seenFields.get(name), written[name], [...path, name], refuse),
-        );
-      else if (!seenFields.has(name) && !Array.isArray(seen)) fields.set(name, field);
+        fields.set(name, merge(field, seenFields.get(name), written[name], at, refuse));
+      else if (seenFields.has(name)) continue;
+      // An edited record may be a replacement, such as another variant of a union.
+      else if (seen === undefined && !covers(stored, written)) throw refuse(at);
+      else fields.set(name, field);
     }
     return Object.fromEntries(fields);
   }
@@ -128,7 +129,7 @@ function mergeElements(
   const lost = stored.findIndex(
     (element, at) =>
       !found.has(at) &&
-      typeof element === 'object' &&
+      (typeof element === 'object' || typeof seen[at] === 'object') &&
       !covers(seen[at], element) &&
       (hasNew || writtenTexts.includes(seenTexts[at] as string)),
   );

@@ -362,7 +362,6 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
   test.each([
     ['private fields', (roles: object) => new Roles(roles)],
     ['a built-in class', (roles: any) => new URLSearchParams(roles)],
-    ['a redacted value', (roles: object) => ({ ...roles, toJSON: () => 'redacted' })],
     ['a cycle', (roles: any) => Object.assign(roles, { all: roles })],
     ['a closure', (roles: object) => ({ has: (role: string) => role in roles })],
     ['an object with toJSON', (roles: object) => ({ ...roles, toJSON: () => ({}) })],
@@ -409,6 +408,40 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     );
     await rewrite(db, schema, ({ user, visits }) => visit({ user_info: user, visits }));
     expect((await db.get('k'))?.json()).toEqual(visit(stored));
+    const replace = () => ({ user_info: { name: 'Bob' }, visits: 0 });
+    await expect(rewrite(db, schema, replace)).rejects.toThrow('"user_info.email"');
+  });
+
+  test('replaces a record that the schema turns into a single value', async () => {
+    const { db } = inProcess();
+    await db.put('k', { roles: { admin: true, dev: true } });
+    await rewrite(
+      db,
+      rolesAs((roles) => ({ ...roles, toJSON: () => 'redacted' })),
+      demote,
+    );
+    expect((await db.get('k'))?.json()).toEqual(demote());
+  });
+
+  test('keeps an omitted field beside a computed time', async () => {
+    const { db } = inProcess();
+    await db.put('k', { visits: 0, email: 'a@example.com' });
+    const schema = v.pipe(
+      v.object({ visits }),
+      v.transform((old) => ({ ...old, due: Temporal.Instant.fromEpochMilliseconds(old.visits) })),
+    );
+    await rewrite(db, schema, () => ({ visits: 1 }));
+    expect((await db.get('k'))?.json()).toEqual({ visits: 1, email: 'a@example.com' });
+  });
+
+  test('refuses an edit of a JSON string in an array, whose fields the schema omits', async () => {
+    const { db } = inProcess();
+    await db.put('k', { lines: ['{"visits":0,"note":"a"}'] });
+    const line = v.pipe(v.string(), v.parseJson(), v.object({ visits }));
+    const edit = () => ({ lines: ['{"visits":1}'] });
+    await expect(rewrite(db, v.object({ lines: v.array(line) }), edit)).rejects.toThrow(
+      '"lines.0"',
+    );
   });
 
   test.each([
