@@ -138,7 +138,7 @@ describe('the age of a serializable read', () => {
       if (readingsLeft-- === 0) tickedMs += 1;
       return cluster.now(1) + tickedMs;
     };
-    cluster.overrides = ({ slot }) => (slot === 1 ? { now, wallTime: now } : {});
+    cluster.overrides = ({ slot }) => (slot === 1 ? { now, runtimeTime: now } : {});
     await put(cluster, 1, 'a', '1');
     for (let tickAt = 0; readingsLeft < 0; tickAt++) {
       await cluster.world.pass(1_000);

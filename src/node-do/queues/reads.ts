@@ -24,6 +24,7 @@ export interface PendingRead {
 export interface Timestamp {
   /** The time by the steady clock. */
   readonly since: number;
+  /** The time by `Platform.runtimeTime`. */
   readonly wallTime: number;
 }
 

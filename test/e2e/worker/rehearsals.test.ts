@@ -31,7 +31,7 @@ it('faults work, end with their test, and fail a test in which they had no effec
   const failures = cases.flatMap(({ title, failureMessages }) =>
     failureMessages.map((message) => [title, message]),
   );
-  expect(cases).toHaveLength(25);
+  expect(cases).toHaveLength(26);
   expect(failures).toEqual([
     ['fails: no write', expect.stringContaining('loseNextResponse() had no effect')],
     ['fails: a refused write', expect.stringContaining('loseNextResponse() had no effect')],

@@ -37,6 +37,16 @@ it('concurrent writes finish while the date stands still', async () => {
   expect((await db.get('concurrent')).json()).toBe(20);
 });
 
+it('a read with a maximum staleness succeeds while the date stands still', async () => {
+  vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 1_000 });
+  // This read records the time at which the state was current.
+  await db.get('concurrent');
+  await scheduler.wait(10);
+  const url = 'https://app/v1/kv/concurrent?consistency=serializable&max_staleness=1m';
+  const { status, headers } = await openStore(env, 'default').fetch(url);
+  expect([status, headers.has('kv-staleness-ms')]).toEqual([200, true]);
+});
+
 it('a call runs after the test has moved the date itself', async () => {
   await db.transaction((tx) => tx.schedule(record, {}, { id: 'by hand', after: '1m' }));
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 61_000 });
