@@ -1,6 +1,6 @@
 /** Serializes a value for storage, and refuses one whose content JSON would lose. */
 import { invalid, QuorateError } from '../errors.ts';
-import { kindOf, prototypesOf, tagOf } from '../util/tag.ts';
+import { isInstance, kindOf, prototypesOf, tagOf } from '../util/tag.ts';
 
 type Fields = Record<string, unknown>;
 
@@ -63,8 +63,6 @@ function lossOf(given: unknown, part: unknown, holder: Fields, hasSchema: boolea
     return lossOf(undefined, part.valueOf(), holder, hasSchema);
   return isInstance(part) && lossOfInstance(part as Fields);
 }
-
-const isInstance = (object: object) => prototypesOf(object).length > 0;
 
 /** JSON keeps only an instance's own enumerable fields. */
 function lossOfInstance(instance: Fields): string | false {

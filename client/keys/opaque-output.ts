@@ -2,7 +2,7 @@
  * Finds the parts of a schema's output that JSON does not show in full, such as a closure or an instance with private
  * fields. The caller may have seen a field through such a part, and then deleted it.
  */
-import { prototypesOf, tagOf } from '../util/tag.ts';
+import { isInstance, isObject, tagOf } from '../util/tag.ts';
 import { plainFormOf } from './schema-output.ts';
 
 /** Whether `output`, which the schema returns for `merged`, may reveal a field that `written` lacks. */
@@ -12,7 +12,7 @@ export function mayRevealRestored(output: unknown, merged: unknown, written: unk
   const part = plainFormOf(output);
   if (!isObject(part)) return typeof part === 'function';
   if (ArrayBuffer.isView(part) || /^(Date|URL|Temporal\..+)$/.test(tagOf(part))) return false;
-  if ('toJSON' in part || (!Array.isArray(part) && prototypesOf(part).length > 0)) return true;
+  if ('toJSON' in part || (!Array.isArray(part) && isInstance(part))) return true;
   return Object.entries(part).some(([name, field]) =>
     mayRevealRestored(field, fieldOf(merged, name), fieldOf(written, name)),
   );
@@ -28,6 +28,3 @@ export function hasMoreFields(merged: unknown, written: unknown): boolean {
 
 const fieldOf = (json: unknown, name: string) =>
   isObject(json) && Object.hasOwn(json, name) ? json[name] : undefined;
-
-const isObject = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null;

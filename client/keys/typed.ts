@@ -8,7 +8,7 @@
 import { invalid } from '../errors.ts';
 import { parse } from '../transport/shape.ts';
 import { runSteps, type Steps } from '../util/steps.ts';
-import { tagOf } from '../util/tag.ts';
+import { isObject, tagOf } from '../util/tag.ts';
 import {
   base64,
   encodeValue,
@@ -219,9 +219,6 @@ function binaryReadings(bytes: Uint8Array): unknown[] {
   const { Buffer } = globalThis as { Buffer?: { from(bytes: Uint8Array): unknown } };
   return [bytes, bytes.buffer, Buffer?.from(bytes) ?? bytes];
 }
-
-const isObject = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null;
 
 /** Returns a plain object with the properties and methods of `value`. */
 function lookalike(value: object): object {

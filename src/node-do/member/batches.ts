@@ -94,8 +94,8 @@ export class BatchFlusher implements Component {
     const at = this.reads.flushAt(now);
     if (at === null || now < at) return false;
     // The wall clock is read first. If it ticked after the steady one was read, it would seem to have been set back since.
-    const wallTime = this.platform.runtimeTime();
-    const batch = this.reads.takeBatch(this.platform.now(), wallTime);
+    const runtimeTime = this.platform.runtimeTime();
+    const batch = this.reads.takeBatch(this.platform.now(), runtimeTime);
     if (!this.member.core.readIndex(batch, now)) this.reads.drop(batch);
     return true;
   }

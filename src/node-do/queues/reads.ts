@@ -24,8 +24,7 @@ export interface PendingRead {
 export interface Timestamp {
   /** The time by the steady clock. */
   readonly since: number;
-  /** The time by `Platform.runtimeTime`. */
-  readonly wallTime: number;
+  readonly runtimeTime: number;
 }
 
 interface Batch extends Timestamp {
@@ -72,11 +71,11 @@ export class ReadQueue {
   /**
    * Takes the whole queue as one batch. Returns the ID with which the core requests its read index.
    */
-  takeBatch(now: number, wallTime: number): number {
+  takeBatch(now: number, runtimeTime: number): number {
     const batch = this.nextBatch;
     this.nextBatch += 1;
     this.pacing.onFlushed(this.queue.length);
-    this.inFlight.set(batch, { since: now, wallTime, reads: this.queue });
+    this.inFlight.set(batch, { since: now, runtimeTime, reads: this.queue });
     this.queue = [];
     return batch;
   }
@@ -86,8 +85,8 @@ export class ReadQueue {
     if (!batch) return;
     this.inFlight.delete(id);
     this.pacing.onCompleted(now - batch.since);
-    const { since, wallTime, reads } = batch;
-    this.confirmed.push({ since, wallTime, reads, index });
+    const { since, runtimeTime, reads } = batch;
+    this.confirmed.push({ since, runtimeTime, reads, index });
   }
 
   drop(id: number): void {
@@ -120,9 +119,9 @@ export class ReadQueue {
     );
     const ready = this.confirmed.filter(({ index }) => index <= applied);
     this.confirmed = waiting;
-    for (const { reads, since, wallTime } of ready) {
+    for (const { reads, since, runtimeTime } of ready) {
       if (!this.confirmedAt || since >= this.confirmedAt.since)
-        this.confirmedAt = { since, wallTime };
+        this.confirmedAt = { since, runtimeTime };
       for (const read of reads) read.settle('ready');
     }
   }
