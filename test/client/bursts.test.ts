@@ -1,4 +1,4 @@
-/** How many idempotent writes a tenant accepts, and when it adopts rules 21 for them, in virtual time. */
+/** How many idempotent writes a tenant accepts, in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { type Client, connect } from '../../client/index.ts';
 import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
@@ -71,15 +71,6 @@ describe('a queue of 20 responses', () => {
     return start(groups);
   }
 
-  test('keeps rules 20 while its oldest response is old enough to go', async () => {
-    const { world, payAll, paid, rules } = await startSmall();
-    for (const round of numbers(3)) {
-      expect(await payAll(numbers(20, 20 * round))).toEqual([]);
-      await world.pass(91_000);
-    }
-    expect([await paid(), rules()]).toEqual([60, 20]);
-  });
-
   test('grows tenfold under rules 21, and then refuses only idempotent writes', async () => {
     const { world, db, payAll, paid, rules } = await startSmall();
     expect(await payAll(numbers(200))).toEqual([]);
@@ -89,24 +80,6 @@ describe('a queue of 20 responses', () => {
     expect([await payAll(numbers(200)), await paid()]).toEqual([[], 200]);
     await world.pass(90_000);
     expect([await payAll([200]), await paid()]).toEqual([[], 201]);
-  });
-
-  test('keeps its limit while a member runs the last release, even if that is down', async () => {
-    let code = thisCode;
-    const codeOf = (slot: number) => (slot === 3 ? code : thisCode);
-    const { group, payAll, paid, rules } = await startSmall({ codeOf });
-    // The birth record says that this member supports rules 21.
-    code = lastRelease;
-    expect(await payAll(numbers(20))).toEqual([]);
-    for (const downSlot of [3, 0]) {
-      group.stopAll();
-      group.refuse = ({ to }) => to === downSlot;
-      expect(await payAll([20])).toMatchObject([refusal]);
-      expect(rules()).toBe(20);
-    }
-    code = thisCode;
-    group.stop(3);
-    expect([await payAll([20]), await paid(), rules()]).toEqual([[], 21, 21]);
   });
 
   test.each(['stays awake', 'is evicted'])(
@@ -135,9 +108,9 @@ describe('default writes', { tags: 'long' }, () => {
   const put = (db: Client, n: number) => db.put(`keys/${n % 100}`, n, { once: true });
   const small = { size: 1, settings: { quotaBytes: 2 << 20 } } as const;
 
-  test('at 100 a second leave a tenant with rules 20', { tags: 'nightly' }, async () => {
+  test('at 100 a second adopt no newer rules', { tags: 'nightly' }, async () => {
     const { writeFor, rules } = await start({ size: 1 });
-    expect([await writeFor(2_000, 100, put), rules()]).toEqual([[], 20]);
+    expect([await writeFor(2_000, 100, put), rules()]).toEqual([[], baseRulesVersion]);
   });
 
   test('at 100 a second fit into a quota of 2 MiB for ten minutes', {

@@ -11,7 +11,7 @@ import { collectBytes } from './released/bytes.ts';
 
 afterEach(restoreClock);
 
-test('log entries, stored responses, request hashes and snapshots have the same bytes as in 0.12.0', async () => {
-  const file = readRecording('bytes-0.12.0.json', join(import.meta.dirname, 'released'));
+test('log entries, stored responses, request hashes and snapshots have the same bytes as in 0.13.0', async () => {
+  const file = readRecording('bytes-0.13.0.json', join(import.meta.dirname, 'released'));
   expect(await collectBytes(Fleet)).toEqual(JSON.parse(file.toString()));
 });

@@ -24,7 +24,7 @@ test('entries of rules 1 to 6 have the same results as when they were released',
 });
 
 const logs: RecordedLog[] = JSON.parse(
-  readRecording('logs-0.12.0.json', join(import.meta.dirname, 'released')).toString(),
+  readRecording('logs-0.13.0.json', join(import.meta.dirname, 'released')).toString(),
 );
 
 function replay({ name, entries, state }: RecordedLog): Machine {
@@ -37,9 +37,9 @@ function replay({ name, entries, state }: RecordedLog): Machine {
   return machine;
 }
 
-test('entries of rules 7 to 20 have the same results, and leave the same state, as in 0.12.0', () => {
+test('entries of rules 7 to 21 have the same results, and leave the same state, as in 0.13.0', () => {
   const versions = logs.flatMap((log) => replay(log).entries.map(rulesVersionOf));
-  expect(new Set(versions)).toEqual(new Set(Array.from({ length: 14 }, (_, at) => 7 + at)));
+  expect(new Set(versions)).toEqual(new Set(Array.from({ length: 15 }, (_, at) => 7 + at)));
 });
 
 test('a command that was refused for its rules and proposed again is replayed once', () => {

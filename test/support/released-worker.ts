@@ -2,7 +2,7 @@
 import { readRecording } from '../e2e/released/packed.ts';
 
 /** The only release that may run beside this version. Its Worker, client and CLI are recorded. */
-export const lastRelease = '0.12.0';
+export const lastRelease = '0.13.0';
 
 export const releasedText = (name: string): string => readRecording(name).toString();
 

@@ -239,33 +239,6 @@ withCalls('a client with a URL cannot schedule, and its error says so', async (t
   expect(await tenant.db.get('a')).toBeNull();
 });
 
-withCalls(
-  'the first call waits for every member to support it, and names the one that does not',
-  async (tenant) => {
-    const { db, members } = tenant;
-    const schedule = () =>
-      db.transaction(
-        (tx) => {
-          tx.put('a', 1);
-          tx.schedule(release, 'a');
-        },
-        { timeout: '5s' },
-      );
-    members.codeOf = (slot) => (slot === 3 ? { ...thisCode, rules: baseRulesVersion } : thisCode);
-    tenant.restart();
-    await expect(schedule()).rejects.toMatchObject({
-      message: expect.stringContaining('member 3'),
-      retryable: true,
-      outcome: 'not-applied',
-    });
-    expect([await db.get('a'), await tenant.rules()]).toEqual([null, baseRulesVersion]);
-    members.codeOf = () => thisCode;
-    tenant.restart();
-    await schedule();
-    expect(await tenant.rules()).toBe(21);
-  },
-);
-
 withCalls('looking for a call to cancel adopts no rules', async (tenant) => {
   const { scheduled } = tenant.db;
   const results = [
@@ -275,13 +248,6 @@ withCalls('looking for a call to cancel adopts no rules', async (tenant) => {
   ];
   expect([results, await tenant.rules()]).toEqual([[false, false, false], baseRulesVersion]);
 });
-
-// The changelog and docs/operate/upgrades.md name these cases, because they prevent a rollback.
-for (const method of ['cancel', 'scheduled'] as const)
-  withCalls(`tx.${method} adopts rules 21, even if the tenant has no call`, async (tenant) => {
-    await tenant.db.transaction(async (tx) => void (await tx[method](release, 'a')));
-    expect(await tenant.rules()).toBe(21);
-  });
 
 for (const where of ['transaction', 'procedure'])
   withCalls(

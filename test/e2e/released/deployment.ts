@@ -1,5 +1,5 @@
-import { readdirSync, readFileSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { KvNamespace } from '../../../client/entries/kv.ts';
 import type * as RateLimit from '../../../client/entries/rate-limit.ts';
@@ -91,6 +91,13 @@ export const filesIn = (directory: string) =>
   Object.fromEntries(
     pathsIn(directory).map((path) => [path, readFileSync(join(directory, path), 'base64')]),
   );
+
+export function writeFiles(files: Deployment['files'], directory: string): void {
+  for (const [path, contents] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), contents, 'base64');
+  }
+}
 
 /** The periods are so long that no limit gains a request before the fixture's tokens expire. */
 export function adapterLimits({ fixedWindow, slidingWindow, tokenBucket }: typeof RateLimit) {

@@ -1,8 +1,8 @@
 /**
  * Rebuilds a cluster of a released version from one of its three nodes, and saves that node's data directory.
  * released-store.test.ts starts the current code on it. The fixtures come from 8f5dc62 (0.6.0),
- * 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1), dc6c1eb (0.9.0), 7b5c3a5 (0.10.0), 908609e (0.11.0)
- * and b486e2d4 (0.12.0).
+ * 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1), dc6c1eb (0.9.0), 7b5c3a5 (0.10.0), 908609e (0.11.0),
+ * b486e2d4 (0.12.0) and db3db795a (0.13.0).
  *
  *   git worktree add --detach ../released 8f5dc62 && (cd ../released && npm install)
  *   node test/e2e/released/make-cluster.ts ../released 0.6.0

@@ -1,9 +1,9 @@
 /**
  * Records the Worker, the client and the CLI of the last release, which test/support/released-*.ts load. The files
- * of 0.12.0 come from b486e2d4. The older Workers create stored data for tests: worker-0.9.0 comes from dc6c1eb.
+ * of 0.13.0 come from db3db795a. The older Workers create stored data for tests: worker-0.9.0 comes from dc6c1eb.
  *
- *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
- *   node test/e2e/released/make-code.ts ../released 0.12.0
+ *   git worktree add --detach ../released db3db795a && (cd ../released && npm install)
+ *   node test/e2e/released/make-code.ts ../released 0.13.0
  */
 import { readdirSync } from 'node:fs';
 import { resolve } from 'node:path';

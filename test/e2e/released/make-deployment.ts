@@ -7,7 +7,7 @@
  *
  * The fixtures come from b15a099 (0.1.0-early), d4d2985 (0.1.0), 38f6711 (0.2.0), a20ee74 (0.3.0),
  * c001510 (0.4.0), b4dde91 (0.5.0), 8f5dc62 (0.6.0), 610f71b (0.7.0), c2d6c08 (0.8.0), 59bd34e (0.8.1),
- * dc6c1eb (0.9.0), 7b5c3a5 (0.10.0), 908609e (0.11.0) and b486e2d4 (0.12.0).
+ * dc6c1eb (0.9.0), 7b5c3a5 (0.10.0), 908609e (0.11.0), b486e2d4 (0.12.0) and db3db795a (0.13.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
 import { spawn } from 'node:child_process';
@@ -43,6 +43,7 @@ const [, , release, version] = process.argv;
 if (!release || !version) throw new Error('Usage: make-deployment.ts CHECKOUT VERSION');
 const isAtLeast = (other: string) => version.localeCompare(other, 'en', { numeric: true }) >= 0;
 const ttl = `${3_650 * 86_400}s` as const;
+const anyName = isAtLeast('0.13.0') ? { anyName: true } : {};
 /** These change with time, or are only meant for people. */
 const unstableFields = new Set([
   'header',
@@ -173,7 +174,7 @@ async function useLocks(): Promise<void> {
   await recordFencedWrites('refused', `job=${token}`, false);
   const db = await connectTo(`${url}/t/locks`);
   for (const [at, owner] of ['bob', 'eve'].entries()) {
-    void db.withLock('job', () => {}, { ttl, owner }).catch(() => {});
+    void db.withLock('job', () => {}, { ttl, owner, ...anyName }).catch(() => {});
     await until(async () => (await db.list({ prefix: 'job/' })).items.length === at + 2);
   }
   await record(200, 'GET', path);
@@ -209,7 +210,7 @@ async function startJobs(): Promise<Deployment['handle']> {
   await db.remember('empty', () => {});
   void db.remember('claimed', () => new Promise(() => {}), { claimTtl: ttl });
   await until(async () => (await db.get('claimed')) !== null);
-  const handle = await db.acquireLock('report', { ttl, owner: 'ann' });
+  const handle = await db.acquireLock('report', { ttl, owner: 'ann', ...anyName });
   await record(200, 'GET', '/t/jobs/v1/kv?prefix=');
   return handle;
 }
@@ -241,7 +242,7 @@ async function runTransactions(): Promise<Exchange[]> {
   await db.transaction((tx) => tx.put('credits', 100));
   for (let n = 0; n < 40; n += 1) await pay(db, String(n), 1);
   await pay(db, 'excessive', 100).catch(() => {});
-  await db.withLock('till', (lock) => pay(lock, 'fenced', 10));
+  await db.withLock('till', (lock) => pay(lock, 'fenced', 10), anyName);
   await db.transaction(async (tx) => {
     const { items } = await tx.list({ prefix: 'seats/' });
     if (items.length === 0) await db.put('seats/0', 'rival');

@@ -5,14 +5,12 @@
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { build } from 'esbuild';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { kvNamespace } from '../../../client/entries/kv.ts';
 import * as rateLimit from '../../../client/entries/rate-limit.ts';
 import { connect, type LockHandle } from '../../../client/index.ts';
-import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
 import { dayMs } from '../../../src/common/util/parse-time.ts';
 import { Move } from '../../../src/transfer/move/copy.ts';
 import { movingNamespace } from '../../../src/transfer/move/fallback.ts';
@@ -35,8 +33,10 @@ import {
   readOld,
   send,
   variables,
+  writeFiles,
 } from '../released/deployment.ts';
 import { readRecording } from '../released/packed.ts';
+import { workerAt } from '../released/worker-at.ts';
 
 const released = join(import.meta.dirname, '..', 'released');
 /** The number of puts of app/counter that the released service had acknowledged when it stopped. */
@@ -53,6 +53,7 @@ const releases = [
   '0.10.0',
   '0.11.0',
   '0.12.0',
+  '0.13.0',
 ];
 
 /** Like `it.each`, but leaves the older releases to the nightly run. */
@@ -86,16 +87,9 @@ const readDeployment = (version: string): Deployment =>
     name === 'next_cursor' && typeof value === 'string' ? expect.any(String) : value,
   );
 
-function writeFiles(files: Deployment['files'], directory = dataDir): void {
-  for (const [path, contents] of Object.entries(files)) {
-    mkdirSync(dirname(join(directory, path)), { recursive: true });
-    writeFileSync(join(directory, path), contents, 'base64');
-  }
-}
-
 function unpackDeployment(version: string): Deployment {
   const deployment = readDeployment(version);
-  writeFiles(deployment.files);
+  writeFiles(deployment.files, dataDir);
   return deployment;
 }
 
@@ -291,40 +285,23 @@ withEach(['0.4.0', ...releases])(
   },
 );
 
-/**
- * Today's Worker, with a clock that starts at `timeMs`, because stored responses expire after a day. The header
- * `store-id` opens a store by its ID.
- */
-async function workerAt(timeMs: number) {
-  const contents = `
-    import * as worker from './src/index.ts';
-    import { openStore } from './src/worker.ts';
-    const [now, ageMs] = [Date.now, ${Date.now() - timeMs}];
-    Date.now = () => now() - ageMs;
-    export class RaftNode extends worker.RaftNode {
-      constructor(ctx, env) {
-        const setAlarm = ctx.storage.setAlarm.bind(ctx.storage);
-        ctx.storage.setAlarm = (atMs, options) => setAlarm(atMs + ageMs, options);
-        super(ctx, env);
-      }
-    }
-    export default {
-      fetch(request, env, ctx) {
-        const id = request.headers.get('store-id');
-        return id ? openStore(env, { id }).fetch('http://store' + request.url) : worker.default.fetch(request, env, ctx);
-      },
-    };`;
-  const stdin = { contents, resolveDir: workerBuild.absWorkingDir };
-  const { outputFiles } = await build({ ...workerBuild, stdin });
-  return { script: outputFiles[0]?.text ?? '', compatibility: await readCompatibility() };
-}
+/** Stored responses expire after a day, so their tests need `workerAt`. The header `store-id` opens a store by its ID. */
+const storeService = `
+  import service, { RaftNode as Member } from './src/index.ts';
+  import { openStore } from './src/worker.ts';
+  const router = {
+    fetch(request, env, ctx) {
+      const id = request.headers.get('store-id');
+      return id ? openStore(env, { id }).fetch('http://store' + request.url) : service.fetch(request, env, ctx);
+    },
+  };`;
 
 withEach(releases)(
   'fenced writes that %s accepted or refused return their stored responses',
   async (version) => {
     const { writes, recordedAtMs } = unpackDeployment(version);
     expect(writes).toHaveLength(10);
-    const worker = () => workerAt(recordedAtMs);
+    const worker = () => workerAt(recordedAtMs, storeService);
     await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
       const { read } = callsTo(url);
       for (const { call, ...response } of writes)
@@ -382,7 +359,7 @@ withEach(releases)(
   'an empty deployment is restored from the scheduled backups of %s',
   async (version) => {
     const { backups, reads } = readDeployment(version);
-    writeFiles(backups);
+    writeFiles(backups, dataDir);
     const env = { ...variables, ...backupVariables(dataDir) };
     // workerd reads secrets from the environment that it inherits.
     vi.stubEnv('BACKUP_SECRET', env.BACKUP_SECRET);
@@ -413,7 +390,7 @@ withEach(releases.slice(6))(
     const { encryptedBackups = {}, reads } = readDeployment(version);
     const contents = Object.values(encryptedBackups).map(textOf).join();
     expect(contents).not.toContain('sessions/kept');
-    writeFiles(encryptedBackups);
+    writeFiles(encryptedBackups, dataDir);
     const env = { ...variables, ...backupVariables(dataDir), QUORATE_BACKUP_KEYS: backupKey };
     vi.stubEnv('BACKUP_SECRET', env.BACKUP_SECRET);
     vi.stubEnv('QUORATE_BACKUP_KEYS', backupKey);
@@ -440,7 +417,7 @@ withEach(releases.slice(2))(
   async (version) => {
     const { commits, usage, recordedAtMs } = unpackDeployment(version);
     expect(commits).toHaveLength(releases.indexOf(version) < releases.indexOf('0.12.0') ? 45 : 46);
-    const worker = () => workerAt(recordedAtMs);
+    const worker = () => workerAt(recordedAtMs, storeService);
     await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
       const { read } = callsTo(url);
       const list = () => read('GET', '/t/bank/v1/kv?prefix=');
@@ -476,7 +453,7 @@ withEach(releases.slice(3))(
     expect(usage.find(({ id }) => id === 'quiet')?.requests ?? 0).toBeLessThan(quietRequests);
 
     const env = { ...variables, BACKUP_TO: backupDir, USAGE_REPORTS: 'daily' };
-    const worker = () => workerAt(recordedAtMs + 2 * dayMs);
+    const worker = () => workerAt(recordedAtMs + 2 * dayMs, storeService);
     await withServer({ dataDir, env, worker }, async ({ url }) => {
       const { read } = callsTo(url);
       for (const id of formerIds)
@@ -536,7 +513,7 @@ withEach(releases.slice(1))(
     const { files, token, lockToken }: RebuiltNode = JSON.parse(
       releasedText(`cluster-${version}.json`),
     );
-    writeFiles(files);
+    writeFiles(files, dataDir);
     const peerUrl = `http://127.0.0.1:${await freePort()}`;
     const args = [
       ...['--name', 'c', '--data-dir', dataDir, '--force-new-cluster'],

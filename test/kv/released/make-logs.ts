@@ -1,8 +1,8 @@
 /**
- * Records logs-0.12.0.json.br with the state machine of that release (b486e2d4): logs with entries of rules 7 to 20,
+ * Records logs-0.13.0.json.br with the state machine of that release (db3db795a): logs with entries of rules 7 to 21,
  * the hash of each entry's results, and the hash of each final state. released-rules.test.ts applies them.
  *
- *   git worktree add --detach ../released b486e2d4 && (cd ../released && npm install)
+ *   git worktree add --detach ../released db3db795a && (cd ../released && npm install)
  *   node test/kv/released/make-logs.ts ../released
  */
 import { resolve } from 'node:path';
@@ -106,7 +106,67 @@ async function randomEntries(rules: number, numRuns: number): Promise<Entry[]> {
   return entries.map((commands) => [rules, commands]);
 }
 
-const versions = Array.from({ length: 14 }, (_, at) => 7 + at);
+const callId = { function: fc.constantFrom('f', 'g'), id: fc.constant('1') };
+const callKey = fc.constantFrom('a', 'b');
+const runToken = fc.constantFrom('x', 'y');
+const callTime = fc.constantFrom(0, startMs - 5_000, startMs + 20_000, startMs + 3_600_000);
+const step = <Value>(name: string, value: fc.Arbitrary<Value>) =>
+  fc.record({ ...callId, action: fc.record({ case: fc.constant(name), value }) });
+const anyAdd = step(
+  'add',
+  fc.record({
+    isTask: fc.boolean(),
+    input: fc.constantFrom('', '1'),
+    key: callKey,
+    everyMs: fc.constantFrom(0, 0, 1_000),
+    atMs: callTime,
+    afterMs: fc.constantFrom(0, 500, 5_000),
+    keepsExisting: fc.boolean(),
+  }),
+);
+const progress = fc.record({
+  atMs: callTime,
+  dueMs: callTime,
+  attempts: fc.nat(2),
+  failedAtMs: callTime,
+});
+const optional = <Value>(value: fc.Arbitrary<Value>) => fc.option(value, { nil: undefined });
+const anyEnd = step(
+  'end',
+  fc.record({ token: runToken, progress: optional(progress), onFailure: optional(anyAdd) }),
+);
+
+/** A call's version is the index of its last change, so a step names one of the entries before its own. */
+function anyCallCommand(index: number) {
+  const version = fc.integer({ min: index - 3, max: index - 1 });
+  const yes = fc.constant(true);
+  const change = fc.oneof(anyAdd, anyAdd, step('cancel', yes), step('retry', yes), anyEnd);
+  const begin = step(
+    'begin',
+    fc.record({ version, run: fc.record({ token: runToken, key: callKey }) }),
+  );
+  const schedule = fc.record({
+    txn: anyTxn(0),
+    calls: fc.array(fc.oneof(change, change, step('expect', version)), { maxLength: 2 }),
+    depth: fc.constantFrom(0, 17),
+    home: fc.constant({ tenant: 'acme' }),
+  });
+  const runs = fc.record({ steps: fc.array(fc.oneof(begin, begin, anyEnd), { maxLength: 4 }) });
+  return fc
+    .oneof(
+      fc.record({ case: fc.constant('schedule'), value: schedule }),
+      fc.record({ case: fc.constant('runs'), value: runs }),
+    )
+    .map((op) => asOperator(encode(op as Parameters<typeof encode>[0])));
+}
+
+const scheduling = await Promise.all(
+  Array.from({ length: 1_000 }, async (_, at): Promise<Entry> => {
+    return [21, await fc.sample(anyCallCommand(at + 1), { numRuns: 1, seed: at })];
+  }),
+);
+
+const versions = Array.from({ length: 15 }, (_, at) => 7 + at);
 const token = asOperator(createToken(1, WRITE, ['a', 'b']));
 const count = (name: 'increment' | 'update' | 'commit') =>
   encode({ case: name, value: { increments: [{ key: bytes(name), by: 1n }] } });
@@ -126,6 +186,7 @@ const logs = [
       ]),
     ),
   ]),
+  record('scheduled calls', scheduling),
   record('a tenant that adopts each version in turn', [[7, [token]], ...short.flat()]),
   // A leader proposed a command again when its first entry had rules that were too old for it.
   record('second proposals', [
@@ -137,4 +198,4 @@ const logs = [
     [20, [count('commit')]],
   ]),
 ];
-writeRecording('logs-0.12.0.json', JSON.stringify(logs), import.meta.dirname);
+writeRecording('logs-0.13.0.json', JSON.stringify(logs), import.meta.dirname);

@@ -35,7 +35,7 @@ export function hashOf(results: readonly CommandResult[]): string {
   return hash.digest('hex').slice(0, 12);
 }
 
-/** The format of logs-0.12.0.json.br. Each log begins with an empty state. */
+/** The format of logs-0.13.0.json.br. Each log begins with an empty state. */
 export interface RecordedLog {
   readonly name: string;
   /** Each entry in base64, with the hash of its results. */

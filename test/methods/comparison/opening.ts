@@ -15,16 +15,6 @@ export interface Opening {
   readonly fetch: Fetch;
 }
 
-/** The programs read the history. Version 0.12.0 shows it to every grant, and refuses the field. */
-function writerService({ tenantServiceAt }: Worker) {
-  const grant = { scope: 'write', user: 'ann' } as const;
-  try {
-    return tenantServiceAt('/kv', { ...grant, history: true });
-  } catch {
-    return tenantServiceAt('/kv', grant);
-  }
-}
-
 /** `through` puts the gateway in front of a router. */
 export function open(
   worker: Worker,
@@ -53,7 +43,8 @@ export function open(
     'token-only': () => ({ ...api, service: origin, base: origin }),
     binding: () => ({ ...api, service: { fetch: api.fetch }, tenant: name }),
     mounted: () => mounted(worker.tenantServiceAt('/kv', { scope: 'admin' })),
-    grant: () => mounted(writerService(worker)),
+    grant: () =>
+      mounted(worker.tenantServiceAt('/kv', { scope: 'write', user: 'ann', history: true })),
     store: () => embedded(name),
     'store-id': () => embedded({ id }),
   }[conditions.opening]();

@@ -302,13 +302,6 @@ const bugs: readonly Mutant[] = [
     foundBy: 'the leader checks the function',
   },
   {
-    bug: 'the leader does not wait for every member to support the rules',
-    within: 'admitCalls',
-    find: 'member.rules < scheduleRulesVersion',
-    replace: 'false',
-    foundBy: 'waits for every member to support it',
-  },
-  {
     bug: 'looking for a call adopts the rules',
     within: 'changeCall',
     find: 'if (!home)',

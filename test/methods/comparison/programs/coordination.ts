@@ -59,8 +59,7 @@ const liveValues = group(
       const unsubscribe = store.subscribe(nothing);
       await change();
       await sleep(60_000);
-      // Version 0.12.0 lacks this method.
-      if (store.getServerSnapshot?.().revision > initial.revision) return 'not the initial data';
+      if (store.getServerSnapshot().revision > initial.revision) return 'not the initial data';
       const { items, status, error } = store.getSnapshot();
       unsubscribe();
       return [items.map(({ key, value }) => [key, value]), status, error?.code];
