@@ -1,7 +1,8 @@
 /** A function with effects outside the tenant, which the leader runs when a scheduled call is due. */
-import { type Client, connect } from '../client.ts';
-import type { Service } from '../options.ts';
+import { Client } from '../client.ts';
+import { callsTo, type Service } from '../options.ts';
 import { fromJson, type OnlyJson, type Uninferred } from '../procedure/json.ts';
+import { Calls } from '../transport/calls.ts';
 import { define, definitionKey } from './definition.ts';
 import type { CallContext, RetryOptions, Schedulable } from './types.ts';
 
@@ -56,10 +57,18 @@ export function task<Input = undefined>(
 ): Schedulable<Input> {
   const run = async (
     input: string,
-    attempt: Omit<TaskContext, 'env' | 'db'>,
+    { firstAttemptMs, ...attempt }: Omit<TaskContext, 'env' | 'db'> & { firstAttemptMs: number },
     env: Cloudflare.Env,
     store: Service,
-  ) => work(fromJson(input) as Input, { ...attempt, env, db: connect(store) });
+  ) => work(fromJson(input) as Input, { ...attempt, env, db: clientOf(store, firstAttemptMs) });
   const definition = { ...define('task', name, work, options), run };
   return Object.defineProperty({}, definitionKey, { value: definition }) as Schedulable<Input>;
+}
+
+/** A retry can come after the tenant has forgotten a `once` key, so its writes state their age (consensus rule 26). */
+function clientOf(store: Service, firstAttemptMs: number): Client {
+  const calls = callsTo(store, {});
+  if (!firstAttemptMs) return new Client(calls);
+  const taskAgeMs = () => Math.max(1, Date.now() - firstAttemptMs);
+  return new Client(new Calls({ ...calls.settings, taskAgeMs }));
 }

@@ -398,7 +398,7 @@ async function authorized(
 export function asWrite(
   once: boolean | string,
   headers: Readonly<Record<string, string>> = {},
-): Pick<ApiRequest, 'kind' | 'headers'> {
+): Pick<ApiRequest, 'kind' | 'headers' | 'hasChosenKey'> {
   if (!once) return { kind: 'write', headers };
   // `crypto.randomUUID` is missing on pages that are served without TLS.
   const key = once === true ? hex(crypto.getRandomValues(new Uint8Array(16)), '') : once;
@@ -406,5 +406,6 @@ export function asWrite(
     throw invalid(
       '`once` must be printable ASCII, because it is sent in a header; encode or hash your key',
     );
-  return { kind: 'once', headers: { ...headers, 'idempotency-key': `"${key}"` } };
+  const hasChosenKey = once !== true;
+  return { kind: 'once', headers: { ...headers, 'idempotency-key': `"${key}"` }, hasChosenKey };
 }

@@ -34,6 +34,8 @@ export interface Settings {
   readonly breaker?: boolean | undefined;
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   readonly emit: EventHandler;
+  /** Only the client of a task that is retried has this. It returns the time since the call's first attempt. */
+  readonly taskAgeMs?: () => number;
 }
 
 export interface ApiRequest {
@@ -64,6 +66,8 @@ export interface ApiRequest {
   readonly isFinal?: boolean;
   /** Returns the time since the first attempt that may have taken effect, if there was one. */
   readonly ageMs?: (() => number) | undefined;
+  /** The caller has chosen the idempotency key, so an earlier attempt of its task may have sent it too. */
+  readonly hasChosenKey?: boolean;
   /** Replaces the client's token. */
   readonly token?: string;
   /** Called if an attempt has failed or was abandoned, but may take effect. */

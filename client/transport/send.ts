@@ -10,11 +10,13 @@ const json = 'application/json';
 export async function send(
   settings: Settings,
   url: string,
-  { method, headers, body, kind, ageMs, options, binding = settings.binding }: ApiRequest,
+  request: ApiRequest,
   signal: AbortSignal,
   attemptMs?: number,
 ): Promise<Response> {
+  const { method, headers, body, kind, options, binding = settings.binding } = request;
   const { cf, uncached } = settings;
+  const ageMs = (request.hasChosenKey && settings.taskAgeMs) || request.ageMs;
   const ignoresRevision = embeddedStore(binding) && (options as RevisionHint)?.[revisionHint];
   const age = ageMs && headers?.['idempotency-key'] && `resend-age=${Math.ceil(ageMs()) / 1_000}`;
   const { prefer: given, ...others } = headers ?? {};

@@ -42,6 +42,8 @@ export interface Attempt {
 export interface TaskAttempt extends Attempt {
   readonly idempotencyKey: string;
   readonly signal: AbortSignal;
+  /** No earlier attempt began before this time. 0 if there was none. */
+  readonly firstAttemptMs: number;
 }
 
 export interface RetryPolicy {

@@ -9,7 +9,7 @@ import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { tenantNameOf } from './home.ts';
 import { idempotencyKeyOf, withDerivedKeys } from './keys.ts';
-import { type Claim, type Ending, endOf } from './retries.ts';
+import { type Claim, type Ending, endOf, firstAttemptOf } from './retries.ts';
 
 /** Runs a procedure at this member until its commit succeeds, or it cannot continue. */
 export type RunProcedure = (
@@ -72,7 +72,12 @@ export async function runTask(
   if (!isAdmitted || leftMs < task.timeoutMs / 2) return { type: 'postponed' };
   const { input, depth } = claim.call;
   const idempotencyKey = idempotencyKeyOf(claim.call);
-  const attempt = { ...attemptOf(platform, member, claim), idempotencyKey, signal: stop.signal };
+  const attempt = {
+    ...attemptOf(platform, member, claim),
+    idempotencyKey,
+    signal: stop.signal,
+    firstAttemptMs: firstAttemptOf(claim.call),
+  };
   const timedOut = new DOMException(
     `the task did not finish in ${task.timeoutMs} ms`,
     'TimeoutError',

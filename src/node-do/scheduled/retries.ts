@@ -22,6 +22,7 @@ export type Ending =
 export interface Claim extends CallId {
   readonly call: Call;
   readonly token: string;
+  readonly begunMs: number;
 }
 
 type Host = Pick<Platform, 'wallTime' | 'random' | 'randomId'>;
@@ -53,6 +54,11 @@ export function isFinalFailure({ call }: Claim, { action }: CallStep): boolean {
   return action.case === 'end' && action.value.progress?.failedAtMs === call.progress.atMs;
 }
 
+/** Returns 0 if the call has had no attempt. Version 0.13.0 does not record the time, so the call's own must do. */
+export function firstAttemptOf({ progress }: Call): number {
+  return progress.firstAttemptMs || (progress.attempts > 0 ? progress.atMs : 0);
+}
+
 function changeAfter(
   host: Host,
   claim: Claim,
@@ -68,7 +74,8 @@ function changeAfter(
   const attempts = progress.attempts + 1;
   const interruptions = progress.interruptions + Number(isInterrupted);
   const error = isInterrupted ? interruptedError : textOf(ending.error);
-  const failed = { ...progress, attempts, interruptions, error };
+  const firstAttemptMs = firstAttemptOf(call) || claim.begunMs || progress.dueMs;
+  const failed = { ...progress, attempts, interruptions, error, firstAttemptMs };
   // A single interruption may have been another call's fault, or nobody's, so it costs no attempt and no pause.
   const counted = attempts - Number(interruptions === 1);
   if (isInterrupted && interruptions === 1) return { progress: failed };

@@ -133,6 +133,7 @@ export class CallRunner {
       listed,
       interruptions: chosen.call.progress.interruptions,
       token: this.platform.randomId(),
+      begunMs: now,
       untilMs: listed.isTask ? now + listed.timeoutMs + claimMarginMs : 0,
       stop: new AbortController(),
     };
@@ -225,9 +226,9 @@ function stepFor({ function: name, id }: DueCall | Claim, action: StepAction): C
 type StepAction = NonNullable<MessageInitShape<typeof CallStepSchema>['action']>;
 
 function beginOf(run: OwnRun): CallStep {
-  const { version, token, untilMs } = run;
+  const { version, token, untilMs, begunMs } = run;
   return stepFor(run, {
     case: 'begin',
-    value: { version, run: { token, untilMs, key: run.call.key } },
+    value: { version, run: { token, untilMs, begunMs, key: run.call.key } },
   });
 }

@@ -1,7 +1,8 @@
 /** How the leader runs scheduled calls, and what happens when they fail (docs/decisions/scheduled-calls.md). */
-import { expect } from 'vitest';
+import { expect, onTestFinished, vi } from 'vitest';
 import { NonRetryableError, type TaskContext } from '../../../client/index.ts';
 import { kinds } from '../../../src/kv/state/records.ts';
+import { defaultLimits } from '../../../src/kv/state/store.ts';
 import type { Instance } from '../../sim/cluster.ts';
 import { all, fill, timed, type VirtualTenant } from '../transaction/virtual.ts';
 import {
@@ -279,6 +280,39 @@ withCalls(
     expect([runsOf('a').length, (await tenant.db.get('credits'))?.text()]).toEqual([3, '1']);
   },
 );
+
+for (const [others, error] of [
+  [0, null],
+  [30, expect.stringContaining('resend-too-late')],
+] as const)
+  withCalls(
+    `a late retry does not repeat a \`once\` write after ${others} others`,
+    async (tenant) => {
+      const { db } = tenant;
+      const limit = vi.spyOn(defaultLimits, 'onceRecords', 'get').mockReturnValue(20);
+      onTestFinished(() => limit.mockRestore());
+      tenant.restart();
+      const errors: unknown[] = [];
+      state.inTask = async (_, { db, idempotencyKey: once, attempt }) => {
+        // Random keys are new in each attempt, so their writes state no age.
+        await db.put('attempt', attempt);
+        if (attempt > 1 && attempt < 6) await fail();
+        const refund = db.increment('credits', { by: 10, once });
+        errors.push(await refund.then(() => null, String));
+        if (attempt === 1) await fail();
+      };
+      // The age counts from the first attempt, and not from this time.
+      await db.transaction((tx) => tx.schedule(notify, 'a', { at: Date.now() - 999 * hour }));
+      await tenant.sleep(3 * minute);
+      for (let n = 0; n < others; n++) await db.put('other', n, { once: `other ${n}` });
+      await tenant.sleep(hour);
+      const stored = [await tenant.numberAt('credits'), await tenant.numberAt('attempt')];
+      expect([stored, errors]).toEqual([
+        [10, 6],
+        [null, error],
+      ]);
+    },
+  );
 
 withCalls('a task that returns because of its signal has failed', async (tenant) => {
   state.inTask = (_, { signal }) =>
