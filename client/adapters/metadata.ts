@@ -3,11 +3,12 @@
  * companion key in the same transaction. The companion's name extends the key's, so permissions, deletes
  * and reverts that apply to a prefix cover both.
  *
- * Only a touch maintains the companion (src/router/rest/keys/metadata.ts), so it counts only if it is not
- * older than the value. A touch, a revert or a copy can rewrite an outdated companion, so it also records the
+ * Only a touch (src/router/rest/keys/metadata.ts) and `update` maintain the companion, so it counts only if it is not
+ * older than the value. A revert or a copy can rewrite an outdated companion, so it also records the
  * value's size and checksum. A list reads only the start of a large value, which has a checksum of its own.
  */
-import type { Item, Operation } from '../index.ts';
+import type { Item } from '../keys/item.ts';
+import type { Operation } from '../keys/txn.ts';
 
 const suffix = '\0metadata';
 /** Workers KV's limit, on the metadata as JSON. */

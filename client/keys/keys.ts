@@ -56,6 +56,7 @@ import {
   type WriteOptions,
 } from './key-options.ts';
 import { failedList, type List, type ListOptions, listRules, startList } from './list.ts';
+import { encodeForSchema } from './read-back.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import {
   checkedTxn,
@@ -69,7 +70,8 @@ import {
   type WireTxnResult,
   wireOf,
 } from './txn.ts';
-import { encodeTyped, itemOf } from './typed.ts';
+import { itemOf } from './typed.ts';
+import { encodeTyped, explainMismatch } from './typed-write.ts';
 import { type UpdateTarget, update } from './update.ts';
 
 export interface PutResult {
@@ -197,7 +199,7 @@ export class Keys {
     return within(limits, Promise.all(items.map((item) => item && itemOf(item.toJSON(), schema))));
   }
 
-  /** With `schema`, the value is written only if it matches. */
+  /** With `schema`, the value is written only if it matches, and is stored with the schema's defaults. */
   put<S extends Schema<unknown>>(
     key: Key,
     value: InputOf<S>,
@@ -220,11 +222,14 @@ export class Keys {
     });
     this.mayWrite(key);
     const limits = this.calls.begin(options);
-    const body = schema
-      ? (await within(limits, encodeTyped(schema, key, given))).body
-      : encodeValue(given as Value, `the value of ${key}`);
+    const what = `the value of ${key}`;
+    const { body, defaults } = schema
+      ? await within(limits, encodeTyped(schema, given, encodeForSchema(given, what), what))
+      : { body: encodeValue(given as Value, what), defaults: [] };
     const request = { method: 'PUT', path: pathOf(key, query), body, shape: putShape } as const;
-    return this.writeKey<WirePutResult>(key, limits, request).then(putResultOf);
+    return this.writeKey<WirePutResult>(key, limits, request).then(putResultOf, (error) => {
+      throw explainMismatch(error, defaults);
+    });
   }
 
   /**
@@ -332,7 +337,8 @@ export class Keys {
 
   /**
    * With `schema`, `change` receives the schema's output, and its result is validated and stored as
-   * by `put`. Stored fields that the schema omits are kept.
+   * by `put`. Top-level fields that the schema omits are kept, and a change that would lose a
+   * deeper one throws.
    */
   update<T, S>(
     key: Key,
@@ -342,8 +348,8 @@ export class Keys {
   /**
    * Atomically replaces a value with the result of `change`. If another client writes the key
    * first, `change` is called again. It receives undefined if the key does not exist, and can
-   * return undefined to leave the key unchanged. The key keeps its lease unless `ttl` is given.
-   * Returns the value that is now stored.
+   * return undefined to leave the key unchanged. The key keeps its Workers KV metadata, and its lease
+   * unless `ttl` is given. Returns the value that is now stored.
    *
    * @example
    * const cart = await db.update<string[]>('carts/ann', (items = []) => [...items, 'tea']);

@@ -24,6 +24,13 @@ export type InputOf<S> = S extends {
 export type Checked<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
 
+/** A schema's output for a stored value. */
+export interface Decoded<T = unknown> {
+  readonly value: T;
+  /** Builds the reading that the schema has accepted. It is a new copy, because a schema may modify its input. */
+  input(): unknown;
+}
+
 interface Issue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;

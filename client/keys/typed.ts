@@ -1,26 +1,15 @@
 /**
- * Reads and writes values with a schema.
+ * Reads values with a schema.
  *
  * Stored values have no types: a date is a string in JSON, and bytes may look like text. A Standard
  * Schema cannot be inspected, but it reports where a value is wrong. So a read tries the other
  * readings of the value at those paths, until the schema accepts one.
  */
-import { invalid } from '../errors.ts';
-import { parse } from '../transport/shape.ts';
 import { runSteps, type Steps } from '../util/steps.ts';
-import { isObject, tagOf } from '../util/tag.ts';
-import {
-  base64,
-  encodeValue,
-  Item,
-  isBinary,
-  type Key,
-  parsed,
-  type Value,
-  type WireItem,
-} from './item.ts';
-import { fieldName } from './json.ts';
-import { type Checked, mismatch, namesOf, type Schema, validate } from './schema.ts';
+import { isObject } from '../util/tag.ts';
+import { Item, isBinary, parsed, type WireItem } from './item.ts';
+import { isDate, lostDates, withLostDates } from './lost-dates.ts';
+import { type Checked, type Decoded, mismatch, namesOf, type Schema } from './schema.ts';
 
 /** A union reports one issue for all its fields, whose readings are then tried in combination. */
 const roundsMax = 200;
@@ -37,55 +26,15 @@ export function decodeItem(item: Item, schema: Schema<unknown>) {
   return runSteps(itemSteps(item, schema));
 }
 
-function* itemSteps(item: Item, schema: Schema<unknown>): Steps<{ readonly value: unknown }> {
+function* itemSteps(item: Item, schema: Schema<unknown>): Steps<Decoded> {
   try {
     return yield* decodingSteps(schema, item, `the value of ${item.key}`);
   } catch (error) {
     // The issues may all be inside the JSON, although the schema also accepts it as a string.
     const checked = yield* checkSteps(schema, item.text(), () => {});
     if (checked.issues) throw error;
-    return checked;
+    return { input: () => item.text(), value: checked.value };
   }
-}
-
-/** Encodes a value that will be read with a schema. */
-export function encodeForSchema(given: unknown, what: string): string | Uint8Array {
-  // Without quotes, such a string would be read back as the JSON that it contains.
-  const isAmbiguous = typeof given === 'string' && parse(given) !== undefined;
-  return encodeValue(isAmbiguous ? JSON.stringify(given) : (given as Value), what, true);
-}
-
-/** Validates and encodes a value, and throws if a read would not return it. */
-export async function encodeTyped(schema: Schema<unknown>, key: Key, given: unknown) {
-  const what = `the value of ${key}`;
-  const body = encodeForSchema(given, what);
-  const value = await validate(schema, given, what);
-  await refuseIfAltered(schema, body, given, what);
-  return { body, value };
-}
-
-/** Throws unless the schema accepts `body`, and restores the bytes in `given`. */
-export async function refuseIfAltered(
-  schema: Schema<unknown>,
-  body: string | Uint8Array,
-  given: unknown,
-  what: string,
-): Promise<void> {
-  const wire =
-    typeof body === 'string' ? { value: body } : { value: base64(body), encoding: 'base64' };
-  const refuse = (reason: string, cause?: unknown) =>
-    invalid(
-      `${what} could not be read back with its schema, so store plain data: ${reason}`,
-      cause,
-    );
-  const read = await decode(schema, new Item(wire as WireItem), 'its stored form').catch(
-    (cause) => {
-      throw refuse(Object(cause).message ?? String(cause), cause);
-    },
-  );
-  const restored = bytesIn(read.input);
-  const lost = bytesIn(given).find((path) => !restored.includes(path));
-  if (lost !== undefined) throw refuse(`${lost} would no longer be bytes`);
 }
 
 /**
@@ -110,11 +59,7 @@ function* checkSteps<T>(
   }
 }
 
-function* decodingSteps<T>(
-  schema: Schema<T>,
-  stored: object,
-  what: string,
-): Steps<{ readonly input: unknown; readonly value: T }> {
+function* decodingSteps<T>(schema: Schema<T>, stored: object, what: string): Steps<Decoded<T>> {
   let error: unknown;
   const check = (input: unknown) =>
     checkSteps(schema, input, (thrown) => {
@@ -135,7 +80,13 @@ function* decodingSteps<T>(
       const asked =
         revived.size > 0 && pathsOf(yield* check(readingOf(stored, choices, lookalike).input));
       wrong = asked ? [...revived].filter((path) => !asked.has(path)) : [];
-      if (wrong.length === 0) return { input, value: checked.value };
+      if (wrong.length === 0) {
+        const read = { value: checked.value, input: () => readingOf(stored, choices).input };
+        const mayLackDates = lostDates(input, read.value).length > 0;
+        return mayLackDates
+          ? yield* withLostDates(read, (each) => checkSteps(schema, each, () => {}))
+          : read;
+      }
     }
     for (const path of wrong) choices.set(path, (choices.get(path) ?? -1) + 1);
   }
@@ -201,7 +152,7 @@ function addItemReadings(readings: unknown[], item: Item, json: unknown, hasChoi
 /** Returns the values that `JSON.stringify` turns into `json`, the most likely first. */
 function readingsOf(json: unknown, path: string): unknown[] {
   if (typeof json === 'string') {
-    if (new Date(json).toJSON() === json) return [new Date(json), json];
+    if (isDate(json)) return [new Date(json), json];
     if (URL.canParse(json)) return [json, new URL(json)];
   }
   if (json === null && /\0\d+$/.test(path)) return [json, undefined];
@@ -227,11 +178,4 @@ function lookalike(value: object): object {
     return field?.bind?.(value) ?? field;
   };
   return new Proxy({}, { get, has: (_, name) => name in value });
-}
-
-/** Names the parts of a value that are bytes. The value has passed `encodeValue`, so it has no cycle. */
-function bytesIn(value: unknown, path: readonly string[] = []): string[] {
-  if (ArrayBuffer.isView(value) || tagOf(value).endsWith('ArrayBuffer')) return [fieldName(path)];
-  if (!isObject(value) || value.toJSON) return [];
-  return Object.entries(value).flatMap(([name, field]) => bytesIn(field, [...path, name]));
 }

@@ -1,20 +1,23 @@
 /**
  * Reads a key, and writes it back if it has not changed. Another tenant of the same name may have the same
  * revision, so the write also names the tenant that was read. Both requests are transactions, whose bodies
- * carry the tenant's ID, because a gateway may drop headers.
+ * carry the tenant's ID, because a gateway may drop headers. The key keeps its Workers KV metadata, if the caller
+ * may read and write that too.
  */
 
+import { metadataKeyOf, metadataOf, writesOf } from '../adapters/metadata.ts';
 import { invalid, isCode, QuorateError } from '../errors.ts';
-import { textOf } from '../transaction/keys.ts';
+import { textOf, textOrCopy } from '../transaction/keys.ts';
 import type { TurnOptions } from '../transaction/turn-hint.ts';
 import { Turns } from '../transaction/turns.ts';
 import type { Calls } from '../transport/calls.ts';
 import { deadline, type Limits, within } from '../transport/deadline.ts';
 import { parse } from '../transport/shape.ts';
-import { conflictPauseMs, type Duration, nowMs, pause } from '../util/time.ts';
+import { conflictPauseMs, type Duration, msOf, nowMs, pause } from '../util/time.ts';
 import { busyAdvice } from './conflict.ts';
 import {
   documentOf,
+  encodeKey,
   encodeValue,
   Item,
   inexactNumbersIn,
@@ -23,12 +26,12 @@ import {
   refuseLarge,
   valueBytesMax,
 } from './item.ts';
-import { keepUnchanged } from './rewrite.ts';
+import { plain } from './parts.ts';
+import { type Body, encodeForSchema } from './read-back.ts';
 import type { Schema } from './schema.ts';
-import type { Txn, WireTxnResult } from './txn.ts';
-import { encodeTyped, itemOf } from './typed.ts';
-
-type Body = string | Uint8Array;
+import type { Operation, Txn, WireTxnResult } from './txn.ts';
+import { itemOf } from './typed.ts';
+import { encodeTyped } from './typed-write.ts';
 
 /** The key, on a client or a lock. */
 export interface UpdateTarget {
@@ -64,7 +67,17 @@ async function updateInTurns(
   turns: Turns,
 ): Promise<unknown> {
   const { key } = target;
-  const then = [{ type: 'get', key }] as const;
+  const name = textOrCopy(encodeKey(key));
+  const keys = typeof name === 'string' ? [key, metadataKeyOf(name)] : [key];
+  // A role may grant a single key, without its companion.
+  const dropsCompanion = (error: unknown) =>
+    isCode(error, 'permission-denied') && keys.length > 1 && keys.pop();
+  const read = (turn: TurnOptions): Promise<WireTxnResult> => {
+    const then = keys.map((key) => ({ type: 'get', key }) as const);
+    return target
+      .send({ then }, turn)
+      .catch((error) => (dropsCompanion(error) ? read(turn) : Promise.reject(error)));
+  };
   let lost: QuorateError | undefined;
   let reserveMs = 0;
   let lastWriteMs = 0;
@@ -74,20 +87,29 @@ async function updateInTurns(
   };
   for (let conflicts = 1; ; conflicts++) {
     const startedMs = nowMs() - turns.waitedMs;
-    const { results, tenant_id } = await turns.read(1, (turn) => target.send({ then }, turn));
+    const { results, tenant_id } = await turns.read(1, read);
     const readMs = nowMs() - turns.waitedMs - startedMs;
-    const item = results[0]?.type === 'get' && results[0].item ? new Item(results[0].item) : null;
+    const [item = null, companion] = results.map((each) =>
+      each.type === 'get' && each.item ? new Item(each.item) : null,
+    );
     const { value, body } = await within(limits, apply(edit, key, item));
     if (body === undefined) return value;
     needTime(reserveMs);
     const sentMs = nowMs();
-    const txn = { ...replacement(key, item, body, edit.ttl), tenant_id };
-    const isWritten = await target.send(txn, turns.commit()).then(
-      ({ succeeded }) => succeeded,
-      (error) => {
-        if (isCode(error, 'tenant-replaced') && error.outcome !== 'unknown') return false;
-        throw error;
-      },
+    const write = (steps: readonly Operation[]): Promise<boolean> =>
+      target
+        .send({ ...replacement(key, item, body, edit.ttl, steps), tenant_id }, turns.commit())
+        .then(
+          ({ succeeded }) => succeeded,
+          (error) => {
+            if (error?.outcome === 'unknown') throw error;
+            if (steps.length > 0 && dropsCompanion(error)) return write([]);
+            if (isCode(error, 'tenant-replaced')) return false;
+            throw error;
+          },
+        );
+    const isWritten = await write(
+      item && companion ? keepMetadata(item, companion, body, edit.ttl) : [],
     );
     if (isWritten) return value;
     lost = keptChanging(textOf(key));
@@ -106,12 +128,28 @@ async function updateInTurns(
 }
 
 /** Returns the transaction that writes the key if it still has this item. */
-function replacement(key: Key, item: Item | null, value: Body, ttl: Edit['ttl']): Txn {
+function replacement(
+  key: Key,
+  item: Item | null,
+  value: Body,
+  ttl: Edit['ttl'],
+  more: readonly Operation[],
+): Txn {
   refuseLarge(value, valueBytesMax, 'value-too-large');
   // Naming the lease would require permission to write all the other keys of that lease.
   const lease = item?.lease && ttl === undefined ? 'keep' : undefined;
-  const then = [{ type: 'put', key, value, lease, ttl: ttl ?? undefined }] as const;
+  const then = [{ type: 'put', key, value, lease, ttl: ttl ?? undefined }, ...more] as const;
   return { compare: [{ key, target: 'mod_revision', value: item?.revision ?? 0 }], then };
+}
+
+/** Returns the step that attaches the item's metadata, if it has any, to the new value. */
+function keepMetadata(item: Item, companion: Item, body: Body, ttl: Edit['ttl']): Operation[] {
+  const metadata = metadataOf(item, companion);
+  if (metadata === null) return [];
+  const value = typeof body === 'string' ? new TextEncoder().encode(body) : body;
+  const expiresInMs = ttl ? msOf(ttl) : undefined;
+  const [, step] = writesOf({ key: item.key, value, metadata, expiresInMs });
+  return [companion.lease && ttl === undefined ? ({ ...step, lease: 'keep' } as Operation) : step];
 }
 
 function keptChanging(key: string): QuorateError {
@@ -127,12 +165,14 @@ async function apply(
   item: Item | null,
 ): Promise<{ value: unknown; body?: Body }> {
   const stored = async () => (item ? editable(item, as, schema) : undefined);
-  const next = await change(await stored());
+  const old = await stored();
+  const reading = schema && item ? { item, schema, seen: plain(old) } : undefined;
+  const next = await change(old);
   // `change` may have modified its argument.
   if (next === undefined) return { value: await stored() };
   if (schema) {
-    const { value, body } = await encodeTyped(schema, key, next);
-    return { value, body: item ? await keepUnchanged({ item, schema }, body) : body };
+    const what = `the value of ${key}`;
+    return encodeTyped(schema, next, encodeForSchema(next, what), what, reading);
   }
   const isText = as === 'json' && typeof next === 'string';
   const body = isText ? JSON.stringify(next) : encodeValue(next, `the new value of ${key}`);

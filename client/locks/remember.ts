@@ -9,7 +9,8 @@ import { type Item, type Key, refuseLarge, valueBytesMax } from '../keys/item.ts
 import { jsonOf } from '../keys/json.ts';
 import { Keys } from '../keys/keys.ts';
 import { type MaybeTyped, type Schema, validate } from '../keys/schema.ts';
-import { itemOf, refuseIfAltered } from '../keys/typed.ts';
+import { itemOf } from '../keys/typed.ts';
+import { encodeResult } from '../keys/typed-write.ts';
 import type { Rules } from '../rules.ts';
 import * as rule from '../rules.ts';
 import type { Calls } from '../transport/calls.ts';
@@ -179,9 +180,8 @@ async function run(claim: Claim, claimed: Item, work: Work<unknown>, options: Op
     const result = await (timeout ? limited(claimed, work, signal, timeout) : work({ signal }));
     try {
       const what = `the result for ${claimed.key}`;
-      const json = result === undefined ? undefined : jsonOf(result, what, !!schema);
-      if (schema) await validate(schema, result, what);
-      if (schema && json) await refuseIfAltered(schema, json, result, what);
+      let json = result === undefined ? undefined : jsonOf(result, what, !!schema);
+      if (schema) json = await encodeResult(schema, result, json, what);
       const text = `{"done":"${claim.id}"${json ? `,"value":${json}` : ''}}`;
       refuseLarge(text, valueBytesMax, 'value-too-large');
       const shared = await typed(claimed, JSON.parse(text).value, schema);

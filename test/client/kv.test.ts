@@ -82,6 +82,50 @@ describe.each<[string, (db: Client) => Promise<unknown>]>([
       expect(await metadata()).toEqual([null, null]);
     },
   );
+
+  test.each([true, false])(
+    'does not revive it for the same bytes (deleted: %s)',
+    async (deletes) => {
+      const { db, kv, metadata } = open();
+      await kv.put('a', '1', { metadata: 'm' });
+      if (deletes) await db.delete('ns/a');
+      await db.put('ns/a', '1');
+      await touch(db);
+      expect(await metadata()).toEqual([null, null]);
+    },
+  );
+});
+
+test('concurrent touches keep the metadata', async () => {
+  const { db, kv, metadata } = open();
+  await kv.put('a', '1', { metadata: 'm' });
+  await Promise.all([1, 2, 3].map(() => db.touch('ns/a', { ttl: '1h' })));
+  expect(await metadata()).toEqual(['m', 'm']);
+});
+
+describe('update', () => {
+  const next = (n = 0) => n + 1;
+
+  test.each([undefined, '1h', null] as const)(
+    'with the TTL %s keeps the metadata, which expires with the key',
+    async (ttl) => {
+      const { db, kv, metadata } = open();
+      await kv.put('a', '9', { metadata: 'm', expirationTtl: 60 });
+      await Promise.all([db.update('ns/a', next, { ttl }), db.update('ns/a', next, { ttl })]);
+      expect([await kv.get('a'), ...(await metadata())]).toEqual(['11', 'm', 'm']);
+      const [value, companion] = await db.getMany(['ns/a', metadataKeyOf('ns/a')]);
+      const gapMs = Number(companion?.expiresAt) - Number(value?.expiresAt);
+      expect(gapMs).toBe(ttl === null ? 0 : 1_000);
+    },
+  );
+
+  test('revives no outdated metadata', async () => {
+    const { db, kv, metadata } = open();
+    await kv.put('a', '1', { metadata: 'm' });
+    await db.put('ns/a', '1');
+    await db.update('ns/a', next);
+    expect(await metadata()).toEqual([null, null]);
+  });
 });
 
 test('a txn with a touch has one result for each of its own steps', async () => {
@@ -119,6 +163,14 @@ describe('a txn without room for the metadata', () => {
     const { db, kv } = await prepared();
     expect((await db.txn({ compare: never, else: then })).results).toHaveLength(128);
     expect((await kv.list()).keys.map(({ metadata }) => metadata)).toEqual(names.map(() => 'm'));
+  });
+
+  test('revives no outdated metadata, not even in a retry', async () => {
+    const { db, kv, metadata } = await prepared();
+    await db.put('ns/a', '1');
+    for (const _ of [1, 2]) await db.txn({ then }, { once: 'renewal' });
+    expect(await metadata()).toEqual([null, null]);
+    expect((await kv.getWithMetadata('k1')).metadata).toBe('m');
   });
 
   test('returns its first response to a retry, which leaves later values alone', async () => {

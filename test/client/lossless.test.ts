@@ -204,12 +204,13 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     await fc.assert(property, { numRuns: 40 });
   });
 
-  test('refuses to write the output of a transformation back, but accepts its input', async () => {
+  test('keeps the stored form of an unchanged field that the schema transforms', async () => {
     const { db } = inProcess();
     await db.put('k', { price: 2000, visits: 0 });
     const schema = v.object({ price: inUnits, visits });
-    await expect(rewrite(db, schema, visit)).rejects.toThrow('"price"');
-    await rewrite(db, schema, (old) => visit({ ...old, price: old.price * 100 }));
+    await rewrite(db, schema, visit);
+    const asInput = (old: any) => ({ ...old, price: old.price * 100 });
+    await expect(rewrite(db, schema, asInput)).rejects.toThrow('"price"');
     expect((await db.get('k'))?.json()).toEqual({ price: 2000, visits: 1 });
   });
 
@@ -225,18 +226,18 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     await db.put('k', { item: { price } });
     const schema = v.object({ item: v.object({ price: field }) });
     const raise = (old: any) => ({ item: { price: old.item.price + 1 } });
-    await expect(rewrite(db, schema, raise)).rejects.toThrow('transforms the field "item.price"');
+    await expect(rewrite(db, schema, raise)).rejects.toThrow('"item.price" would be read back as');
     expect((await db.get('k'))?.json()).toEqual({ item: { price } });
     await rewrite(db, v.object({ item: v.object({ price: v.number() }) }), raise);
     expect((await db.get('k'))?.json()).toEqual({ item: { price: price + 1 } });
   });
 
-  test('accepts an edit whose transformation changes the type, or can be repeated', async () => {
+  test('accepts an edit whose transformation changes the type, trims or changes the case', async () => {
     const { db } = inProcess();
     await db.put('k', { name: ' Ann ', tags: ['C'], day: '2026-01-01' });
     const schema = v.object({
       name: v.pipe(v.string(), v.trim()),
-      tags: v.pipe(v.array(v.pipe(v.string(), v.toLowerCase())), v.sortItems()),
+      tags: v.array(v.pipe(v.string(), v.toLowerCase())),
       day: v.pipe(
         v.string(),
         v.isoDate(),
@@ -248,42 +249,18 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     expect((await db.get('k'))?.json()).toEqual(edited);
   });
 
-  test.each([
-    [v.toMinValue(0), -5],
-    [v.toMaxValue(10), 15],
-    [v.transform(Math.floor), 0.5],
-  ])('accepts a number that a repeatable transformation changes (%#)', async (step, count) => {
-    const { db } = inProcess();
-    await db.put('k', { count: 1 });
-    await rewrite(db, v.object({ count: v.pipe(v.number(), step as never) }), () => ({ count }));
-    expect((await db.get('k'))?.json()).toEqual({ count });
-  });
-
   const mapped = (schema: v.GenericSchema, change: (input: any) => unknown) =>
     v.pipe(schema, v.transform(change));
   const numbers = v.array(v.number());
   const lastThree = mapped(numbers, (all) => all.slice(-3));
   const events = v.array(v.object({ at: v.date(), name: v.string() }));
 
-  test.each([
-    ['keeps the last elements', lastThree, [1, 2, 3, 4]],
-    ['filters', mapped(numbers, (all) => all.filter(Boolean)), [0, 0, 1]],
-    ['joins', mapped(v.array(v.string()), (all) => all.join()), ['ab', 'cd']],
-    [
-      'sorts records',
-      mapped(events, (all) => all.toSorted((a: any, b: any) => b.at - a.at)),
-      [1, 2].map((at) => ({ at: new Date(at), name: `event ${at}` })),
-    ],
-    [
-      'shortens it beside a change of type',
-      v.object({ recent: lastThree, count: mapped(v.string(), Number) }),
-      { recent: [1, 2, 3, 4], count: '4' },
-    ],
-  ])('accepts an array whose schema %s', async (_, field, edited) => {
+  test('accepts the input of an array that the schema joins', async () => {
     const { db } = inProcess();
-    await db.put('k', {});
-    await rewrite(db, v.object({ field: v.optional(field) }), () => ({ field: edited }));
-    expect((await db.get('k'))?.text()).toBe(JSON.stringify({ field: edited }));
+    await db.put('k', { field: ['ab'] });
+    const schema = v.object({ field: mapped(v.array(v.string()), (all) => all.join()) });
+    await rewrite(db, schema, () => ({ field: ['ab', 'cd'] }));
+    expect((await db.get('k'))?.json()).toEqual({ field: ['ab', 'cd'] });
   });
 
   let clock = 1000;
@@ -293,20 +270,30 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     await db.put('k', { hidden: 1, visits: 0 });
     const fields = v.object({ id: v.optional(v.string(), () => crypto.randomUUID()), visits });
     const schema = mapped(fields, (input) => ({ ...input, readAt: clock++ }));
-    await rewrite(db, schema, () => ({ visits: 1, readAt: 7 }));
-    expect((await db.get('k'))?.json()).toEqual({ hidden: 1, visits: 1, readAt: 7 });
+    await rewrite(db, schema, visit);
+    expect((await db.get('k'))?.json()).toEqual({ hidden: 1, visits: 1, id: expect.any(String) });
   });
 
   test.each([
     ['adds the time', mapped(v.number(), (ttl) => ttl + clock++), 5],
     ['reverses', mapped(numbers, (all) => all.toReversed()), [1, 2]],
     ['divides and shortens', mapped(v.array(inUnits), (all) => all.slice(-1)), [21, 22]],
+    ['clamps', v.pipe(v.number(), v.toMinValue(0)), -5],
+    ['rounds', mapped(v.number(), Math.floor), 0.5],
+    ['keeps the last elements', lastThree, [1, 2, 3, 4]],
+    ['filters', mapped(numbers, (all) => all.filter(Boolean)), [0, 0, 1]],
+    [
+      'sorts records',
+      mapped(events, (all) => all.toSorted((a: any, b: any) => b.at - a.at)),
+      [1, 2].map((at) => ({ at: new Date(at), name: `event ${at}` })),
+    ],
+    ['falls back', v.fallback(v.number(), 0), 'many'],
   ])('refuses an edit whose schema %s', async (_, field, edited) => {
     const { db } = inProcess();
     await db.put('k', {});
     const schema = v.object({ field: v.optional(field) });
     await expect(rewrite(db, schema, () => ({ field: edited }))).rejects.toThrow(
-      'transforms the field "field',
+      /"field.*" would be read back as/,
     );
   });
 
@@ -326,6 +313,7 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     ['Map', (roles: object) => new Map(Object.entries(roles))],
     ['Set', (roles: object) => new Set(Object.keys(roles))],
     ['array', Object.entries],
+    ['cycle', (roles: any) => Object.assign(roles, { all: roles })],
     [
       'Map with objects as keys',
       (roles: object) => new Map(Object.keys(roles).map((name) => [{ name }, true])),
@@ -337,15 +325,15 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     expect((await db.get('k'))?.json()).toEqual({ ...demote(), email: 'a@example.com' });
   });
 
-  test("keeps the hidden fields of a Map's values", async () => {
+  test("refuses to lose the hidden fields of a Map's values", async () => {
     const { db } = inProcess();
     await db.put('k', { ann: { visits: 0, note: 'a' }, bob: { visits: 0, note: 'b' } });
     const schema = v.pipe(
       v.record(v.string(), v.object({ visits })),
       v.transform((users) => new Map(Object.entries(users))),
     );
-    await rewrite(db, schema, (users) => ({ ann: visit(users.get('ann')) }));
-    expect((await db.get('k'))?.json()).toEqual({ ann: { visits: 1, note: 'a' } });
+    const edit = (users: any) => ({ ann: visit(users.get('ann')) });
+    await expect(rewrite(db, schema, edit)).rejects.toThrow('"ann.note"');
   });
 
   class Roles {
@@ -362,9 +350,9 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
   test.each([
     ['private fields', (roles: object) => new Roles(roles)],
     ['a built-in class', (roles: any) => new URLSearchParams(roles)],
-    ['a cycle', (roles: any) => Object.assign(roles, { all: roles })],
     ['a closure', (roles: object) => ({ has: (role: string) => role in roles })],
     ['an object with toJSON', (roles: object) => ({ ...roles, toJSON: () => ({}) })],
+    ['a single value from toJSON', (roles: object) => ({ ...roles, toJSON: () => 'redacted' })],
     ['an instance in a Map', (roles: object) => new Map([['all', new Roles(roles)]])],
   ])('restores no field that the caller may have seen through %s', async (_, convert) => {
     const { db } = inProcess();
@@ -388,17 +376,17 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     await expect(rewrite(db, schema, () => ({ visits: 1 }))).rejects.toThrow('"password"');
   });
 
-  test('keeps omitted and transformed fields beside an instance', async () => {
+  test('keeps an omitted field beside an instance', async () => {
     const { db } = inProcess();
     const stored = { ...demote(), name: ' Ann ', email: 'a@example.com', visits: 0 };
     await db.put('k', stored);
     const name = v.pipe(v.string(), v.trim());
     const schema = v.object({ ...rolesAs((roles) => new Roles(roles)).entries, name, visits });
     await rewrite(db, schema, (old) => visit({ ...old, ...demote() }));
-    expect((await db.get('k'))?.json()).toEqual(visit(stored));
+    expect((await db.get('k'))?.json()).toEqual({ ...visit(stored), name: 'Ann' });
   });
 
-  test('keeps the omitted fields of a record that the schema renames', async () => {
+  test('refuses to lose the omitted fields of a record that the schema renames', async () => {
     const { db } = inProcess();
     const stored = { user_info: { name: 'Ann', email: 'a@example.com' }, visits: 0 };
     await db.put('k', stored);
@@ -406,21 +394,8 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
       v.object({ user_info: v.object({ name: v.string() }), visits }),
       v.transform(({ user_info, visits }) => ({ user: user_info, visits })),
     );
-    await rewrite(db, schema, ({ user, visits }) => visit({ user_info: user, visits }));
-    expect((await db.get('k'))?.json()).toEqual(visit(stored));
-    const replace = () => ({ user_info: { name: 'Bob' }, visits: 0 });
-    await expect(rewrite(db, schema, replace)).rejects.toThrow('"user_info.email"');
-  });
-
-  test('replaces a record that the schema turns into a single value', async () => {
-    const { db } = inProcess();
-    await db.put('k', { roles: { admin: true, dev: true } });
-    await rewrite(
-      db,
-      rolesAs((roles) => ({ ...roles, toJSON: () => 'redacted' })),
-      demote,
-    );
-    expect((await db.get('k'))?.json()).toEqual(demote());
+    const edit = ({ user, visits }: any) => visit({ user_info: user, visits });
+    await expect(rewrite(db, schema, edit)).rejects.toThrow('"user_info.email"');
   });
 
   test('keeps an omitted field beside a computed time', async () => {
@@ -440,13 +415,13 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     const line = v.pipe(v.string(), v.parseJson(), v.object({ visits }));
     const edit = () => ({ lines: ['{"visits":1}'] });
     await expect(rewrite(db, v.object({ lines: v.array(line) }), edit)).rejects.toThrow(
-      '"lines.0"',
+      '"lines.0.note"',
     );
   });
 
   test.each([
     [
-      ['a', 'a', 'b'],
+      ['a', 'b'],
       v.pipe(
         v.array(v.string()),
         v.transform((tags) => new Set(tags)),
@@ -465,10 +440,10 @@ describe.each(Object.entries(rewrites))('%s', (_, rewrite) => {
     const lines = [1, 2].map((n) => ({ n, note: `note ${n}` }));
     await db.put('k', { lines });
     const schema = v.object({ lines: v.array(v.object({ n: v.number() })) });
-    await rewrite(db, schema, (old) => ({ lines: [{ n: 3 }, ...old.lines] }));
-    const edit = (old: any) => ({ lines: old.lines.map(({ n }: any) => ({ n: n + 10 })) });
-    await expect(rewrite(db, schema, edit)).rejects.toThrow('"lines.1"');
-    expect((await db.get('k'))?.json()).toEqual({ lines: [{ n: 3 }, ...lines] });
+    await rewrite(db, schema, (old) => old);
+    const add = (old: any) => ({ lines: [{ n: 3 }, ...old.lines] });
+    await expect(rewrite(db, schema, add)).rejects.toThrow('"lines.1.note"');
+    expect((await db.get('k'))?.json()).toEqual({ lines });
   });
 
   test.each([v.looseObject({ visits }), v.object({ visits })])(

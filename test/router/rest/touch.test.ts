@@ -1,6 +1,8 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
 /** A touch also renews the key that holds Workers KV's metadata, which may not fit, or be granted. */
 import { beforeEach, expect, test } from 'vitest';
+import { kvNamespace } from '../../../client/entries/kv.ts';
+import { connect } from '../../../client/index.ts';
 import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
 import { createRouter } from '../../../src/router/app.ts';
 import { addRole, addUser, allow, enable, grantRole } from '../../kv/auth/support.ts';
@@ -53,6 +55,20 @@ test.each<[string, (key: string) => [string, object]]>([
   expect((await post(...touch('y'), ann)).status).toBe(403);
 });
 
+test.each([
+  ['may not read', []],
+  ['may only read', [allow('ann', Type.READ, 'x\0metadata')]],
+])('an update works for a caller that %s the metadata', async (_, grants) => {
+  const fetch = async (url: string, init: RequestInit) => app.request(url, init, env);
+  const db = connect({ fetch }, { token: 's3cret' });
+  await kvNamespace(db).put('x', '1', { metadata: 'm' });
+  await grantToAnn(allow('ann', Type.READWRITE, 'x'), ...grants);
+  const asAnn = (url: string, init: RequestInit) =>
+    fetch(url, { ...init, headers: { ...Object.fromEntries(new Headers(init.headers)), ...ann } });
+  expect(await connect({ fetch: asAnn }, { token: 's3cret' }).update('x', () => 2)).toBe(2);
+  expect(await kvNamespace(db).getWithMetadata('x')).toMatchObject({ value: '2', metadata: null });
+});
+
 test('a transaction renews all metadata that its caller may write', async () => {
   await put(['a', 'a\0metadata', 'x', 'x\0metadata']);
   await grantToAnn(allow('ann', Type.READWRITE, 'a', 'b'), allow('ann', Type.READWRITE, 'x'));
@@ -65,7 +81,7 @@ test('a transaction that has committed is not reported as refused if its metadat
   const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
   await put([...keys, 'k0\0metadata']);
   script = (sent) => {
-    script = () => failure('NoSpace');
+    if (!sent.request.isFollowUp) script = () => failure('NoSpace');
     return leader.script(sent);
   };
   const touch = () => post('txn', { then: keys.map(touchOf) }, once);
@@ -86,5 +102,5 @@ test('the requests for many denied keys are few, and count once against the rate
     return leader.script(sent);
   };
   expect((await post('txn', { then: keys.map(touchOf) }, ann)).status).toBe(200);
-  expect(areFollowUps).toEqual([false, true, true, true]);
+  expect(areFollowUps).toEqual([true, true, false]);
 });

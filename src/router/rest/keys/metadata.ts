@@ -1,6 +1,7 @@
 /**
  * The binding `KV` stores a key's metadata in a companion key, which counts only if it is not older than the value
- * (client/adapters/metadata.ts). A touch keeps the value, so it renews the companion too.
+ * (client/adapters/metadata.ts). A touch keeps the value, so it renews the companion too, unless that was outdated
+ * already. A transaction cannot compare two keys with each other, so a read finds that out first.
  */
 import { create } from '@bufbuild/protobuf';
 import { checkNewTxn } from '../../../common/etcd/checks.ts';
@@ -13,10 +14,10 @@ import {
   TxnResponseSchema,
 } from '../../../common/gen/rpc_pb.js';
 import { joinBytes } from '../../../common/util/bytes.ts';
-import { prepareWrite } from '../../../group/prepare.ts';
+import { prepareTxn, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, sendRequest } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
-import { compareOf, putOp } from '../../txn-parts.ts';
+import { compareOf, putOp, readOp } from '../../txn-parts.ts';
 import { readRights } from '../access/me.ts';
 import { ttlMaxSeconds } from '../leases.ts';
 import { contains, type Interval } from './interval.ts';
@@ -31,17 +32,60 @@ export interface CompanionTouch {
   readonly key: Uint8Array;
   /** In milliseconds. */
   readonly ttl: number;
+  /** The conditions of the renewal, and the revision that `checkCompanions` has read to choose them. */
+  readonly conditions: readonly Compare[];
+  readonly checkedAt: bigint;
 }
 
-export function touchOfCompanion(valueKey: Uint8Array, ttlMs: number): CompanionTouch {
+export type PlannedTouch = Omit<CompanionTouch, 'conditions' | 'checkedAt'>;
+
+export function touchOfCompanion(valueKey: Uint8Array, ttlMs: number): PlannedTouch {
   const ttl = Math.min(ttlMs + companionOutlivesMs, ttlMaxSeconds * 1_000);
   return { type: 'companion', valueKey, key: joinBytes([valueKey, suffix]), ttl };
 }
 
-/** Contains one put, which runs only if the companion exists and the conditions hold. */
-export function companionOp({ key }: CompanionTouch, ...conditions: Compare[]): RequestOp {
+/** Returns the companions that the caller may read, with their conditions. `revision` 0 is the current one. */
+export async function checkCompanions(
+  call: Call,
+  companions: readonly PlannedTouch[],
+  revision = 0n,
+): Promise<CompanionTouch[]> {
+  if (companions.length === 0) return [];
+  const followUp = { ...call, isFollowUp: true };
+  const success = companions.flatMap(({ valueKey, key }) =>
+    [valueKey, key].map((key) => readOp({ key, revision, keysOnly: true })),
+  );
+  try {
+    const read = prepareTxn(create(TxnRequestSchema, { success }));
+    const { message, revision: current } = await sendRequest(followUp, read, TxnResponseSchema);
+    const kvs = message.responses.map(({ response }) =>
+      response.case === 'responseRange' ? response.value.kvs[0] : undefined,
+    );
+    const checkedAt = revision || BigInt(current);
+    return companions.map((companion, at) => {
+      const [value, stored] = kvs.slice(2 * at, 2 * at + 2);
+      const isCurrent = value && stored && stored.modRevision >= value.modRevision;
+      // Another touch may come first. An outdated companion counts again only if it is rewritten.
+      const conditions = [
+        compareOf(companion.key, 'modRevision', isCurrent ? 0n : checkedAt, {
+          result: Result.GREATER,
+        }),
+        ...(isCurrent
+          ? [compareOf(companion.valueKey, 'createRevision', value.createRevision)]
+          : []),
+      ];
+      return { ...companion, conditions, checkedAt };
+    });
+  } catch (error) {
+    const parts = await partsAfter(followUp, error, companions);
+    return (await Promise.all(parts.map((part) => checkCompanions(call, part, revision)))).flat();
+  }
+}
+
+/** Contains one put, which runs only if the conditions hold. */
+export function companionOp({ key, conditions }: CompanionTouch, ...more: Compare[]): RequestOp {
   const value = {
-    compare: [compareOf(key, 'version', 0n, { result: Result.GREATER }), ...conditions],
+    compare: [...conditions, ...more],
     success: [putOp({ key, ignoreValue: true })],
   };
   return create(RequestOpSchema, { request: { case: 'requestTxn', value } });
@@ -70,7 +114,13 @@ export async function touchAfterwards(
   revision: number,
 ): Promise<void> {
   try {
-    await touchInParts({ ...call, isFollowUp: true }, companions, BigInt(revision));
+    const touchedAt = BigInt(revision);
+    // A retry has checked them after the touch, which has made all of them look outdated.
+    const isRetry = companions.some(({ checkedAt }) => checkedAt >= touchedAt);
+    const checked = isRetry
+      ? await checkCompanions(call, companions, touchedAt - 1n).catch(noneIfCompacted)
+      : companions;
+    await touchInParts({ ...call, isFollowUp: true }, checked, touchedAt);
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
     // The caller must not take this for a refusal. An idempotent retry finishes the work.
@@ -94,24 +144,32 @@ async function touchInParts(
   try {
     await sendRequest(call, write, TxnResponseSchema);
   } catch (error) {
-    if (!isDenied(error) && !isTooLarge(error)) throw error;
-    if (companions.length === 1) return;
-    if (isDenied(error)) {
-      const permitted = await permittedOf(call, companions);
-      if (permitted.length === companions.length) throw error;
-      return touchInParts(call, permitted, revision);
-    }
-    const half = companions.length >> 1;
-    await touchInParts(call, companions.slice(0, half), revision);
-    await touchInParts(call, companions.slice(half), revision);
+    for (const part of await partsAfter(call, error, companions))
+      await touchInParts(call, part, revision);
   }
 }
 
-async function permittedOf(call: Call, companions: readonly CompanionTouch[]) {
+/** Returns the groups in which to repeat a request that the companions' number or permissions have failed. */
+async function partsAfter<T extends PlannedTouch>(
+  call: Call,
+  error: unknown,
+  companions: readonly T[],
+) {
+  if (!isDenied(error) && !isTooLarge(error)) throw error;
+  if (companions.length === 1) return [];
+  const half = companions.length >> 1;
+  if (isTooLarge(error)) return [companions.slice(0, half), companions.slice(half)];
   const { read, write } = (await readRights(call)).message;
   const has = (ranges: readonly Interval[], key: Uint8Array) =>
     ranges.some((range) => contains(range, key));
-  return companions.filter(
+  const permitted = companions.filter(
     ({ key, valueKey }) => has(write, key) && has(read, key) && has(read, valueKey),
   );
+  if (permitted.length === companions.length) throw error;
+  return [permitted];
+}
+
+function noneIfCompacted(error: unknown): [] {
+  if (error instanceof Refusal && error.storeError === 'Compacted') return [];
+  throw error;
 }

@@ -1,0 +1,110 @@
+/** Runs a schema on a value that is about to be stored, and finds where it returns something else. */
+import { parse } from '../transport/shape.ts';
+import { isObject } from '../util/tag.ts';
+import { base64, encodeValue, Item, type Value, type WireItem } from './item.ts';
+import {
+  copyOf,
+  type Difference,
+  differences,
+  isSame,
+  observed,
+  type Path,
+  partAt,
+  plain,
+  withParts,
+} from './parts.ts';
+import { namesOf, type Schema } from './schema.ts';
+import { decode } from './typed.ts';
+
+export type Body = string | Uint8Array;
+/** A schema's input and output. */
+type Run = Readonly<{ input: unknown; value: unknown }>;
+export type Read = Run & { readonly body: Body };
+
+/** Encodes a value that will be read with a schema. */
+export function encodeForSchema(given: unknown, what: string): Body {
+  // Without quotes, such a string would be read back as the JSON that it contains.
+  const isAmbiguous = typeof given === 'string' && parse(given) !== undefined;
+  return encodeValue(isAmbiguous ? JSON.stringify(given) : (given as Value), what, true);
+}
+
+export async function readBody(schema: Schema<unknown>, body: Body, what: string): Promise<Read> {
+  const wire =
+    typeof body === 'string' ? { value: body } : { value: base64(body), encoding: 'base64' };
+  const { input, value } = await decode(schema, new Item(wire as WireItem), what);
+  return { input: input(), value, body };
+}
+
+export type Draft = ReturnType<typeof draftOf>;
+
+/** A value that is about to be stored. `read` first copies the parts at `paths` from `source`. */
+export function draftOf(schema: Schema<unknown>, body: Body, what: string, given?: Promise<Read>) {
+  const read = async (paths: readonly Path[] = [], source = (): unknown => undefined) => {
+    if (paths.length === 0) return given ?? readBody(schema, body, what);
+    const from = source();
+    const value = withParts(parse(`${body}`), paths, (path) => partAt(from, path));
+    return readBody(schema, encodeForSchema(value, what), what);
+  };
+  return { schema, body, read };
+}
+
+type Output = { json?: unknown; isOpaque?: boolean; issues?: Set<string> };
+
+/**
+ * Runs the schema with `part` at these paths. Returns its `plain` output, or the paths of its issues.
+ * `read` receives the paths that it reads.
+ */
+export async function outputWith(
+  schema: Schema<unknown>,
+  input: unknown,
+  paths: readonly Path[] = [],
+  part?: unknown,
+  read?: Set<string>,
+): Promise<Output> {
+  try {
+    const copy = copyOf(withParts(input, paths, () => part));
+    const checked = await schema['~standard'].validate(read ? observed(copy, read) : copy);
+    if (checked.issues)
+      return { issues: new Set(checked.issues.map((each) => `${namesOf(each)}`)) };
+    let isOpaque = false;
+    return { json: plain(checked.value, () => (isOpaque = true)), isOpaque };
+  } catch {
+    return { issues: new Set(['']) };
+  }
+}
+
+/** Only a schema that ignores a part, or has a fallback for it, accepts this there. */
+export const garbage = Symbol();
+
+/** Compares a `plain` value with the output. Defaults, trimming, letter case and coercion are no changes. */
+export function changesOf(written: unknown, { input, value }: Run, output = plain(value)) {
+  const fold = (text: unknown) => String(text).trim().toUpperCase();
+  return differences(written, output).flatMap(({ path, kind }): Difference | [] => {
+    if (kind === 'added') return [];
+    if (kind === 'missing') return { path, kind };
+    const [a, b] = [partAt(written, path), partAt(output, path)];
+    const isCoerced = () =>
+      b === Number(a) || b === Boolean(a) || b === new Date(a as string).toJSON();
+    const isScalar = typeof a !== 'object' && typeof b !== 'object';
+    if (isScalar && (fold(a) === fold(b) || isCoerced())) return [];
+    const isParsed = typeof partAt(input, path) === 'string' && isObject(partAt(value, path));
+    return { path, kind: isParsed ? 'type' : kind };
+  });
+}
+
+/** Returns the paths of those changes in which a fallback has replaced an invalid part. */
+export async function fallbacksOf(
+  schema: Schema<unknown>,
+  read: Run,
+  changes: readonly Difference[],
+): Promise<Path[]> {
+  const paths = changes.filter(({ kind }) => kind !== 'missing').map(({ path }) => path);
+  if (paths.length === 0) return [];
+  const { json, issues } = await outputWith(schema, read.input, paths, garbage);
+  const output = plain(read.value);
+  if (!issues) return paths.filter((path) => isSame(json, output, path));
+  const rest = changes.filter(
+    ({ path }) => ![...path, ''].some((_, at) => issues.has(`${path.slice(0, at)}`)),
+  );
+  return rest.length < changes.length ? fallbacksOf(schema, read, rest) : [];
+}

@@ -1,0 +1,196 @@
+// biome-ignore-all lint/suspicious/noExplicitAny: these are the values of JavaScript programs
+/** Defaults, fallbacks and upgrades: what a schema adds to a value, or puts in its place. */
+import * as v from 'valibot';
+import { describe, expect, test } from 'vitest';
+import * as z from 'zod';
+import type { Client } from '../../client/index.ts';
+import { inProcess } from './in-process.ts';
+
+/** Each one creates the key `k`, and returns what it has stored and what two callers receive. */
+const writes: Record<string, (db: Client, value: any, schema: any) => Promise<any[]>> = {
+  async put(db, value, schema) {
+    await db.put('k', value, { schema });
+    return [await stored(db), await read(db, schema), await read(db, schema)];
+  },
+  async update(db, value, schema) {
+    const result = await db.update('k', () => value, { schema });
+    return [await stored(db), result, await read(db, schema)];
+  },
+  async transaction(db, value, schema) {
+    const result = await db.transaction(async (tx) => {
+      tx.create('k', value, { schema });
+      return (await tx.get('k', { schema }))?.value;
+    });
+    return [await stored(db), result, await read(db, schema)];
+  },
+  async remember(db, value, schema) {
+    const call = () => db.remember('k', () => value, { schema });
+    const results = [await call(), await call()];
+    return [(await stored(db)).value, ...results];
+  },
+};
+
+const stored = async (db: Client) => (await db.get('k'))?.json<any>();
+const read = async (db: Client, schema: any) => (await db.get<any>('k', { schema }))?.value;
+
+const id = z.string().default(() => crypto.randomUUID());
+const cents = z.number().transform((n) => n / 100);
+const until = new Date('2031-05-01');
+const free = { plan: 'free', until: null };
+const gold = { plan: 'gold', until };
+const subscription = z.object({ plan: z.string(), until: z.date().nullable() });
+
+describe.each(Object.entries(writes))('%s', (_, write) => {
+  const text = expect.any(String);
+
+  test.each<[string, any, unknown, unknown]>([
+    ['a constant', z.object({ n: z.number().default(1) }), {}, { n: 1 }],
+    [
+      'an ID',
+      z.object({ id, price: cents }),
+      { price: 5, more: 1 },
+      { id: text, price: 5, more: 1 },
+    ],
+    ['a date', z.object({ at: z.date().default(() => new Date()) }), {}, { at: text }],
+    ["each element's ID", z.array(z.object({ id })), [{}, {}], [{ id: text }, { id: text }]],
+    [
+      'an ID for null',
+      v.object({ id: v.nullish(v.string(), () => crypto.randomUUID()) }),
+      { id: null },
+      { id: text },
+    ],
+    [
+      'an ID in an asynchronous schema',
+      z.object({ id }).refine(async () => true),
+      {},
+      { id: text },
+    ],
+    [
+      'an ID, but no computed field',
+      z.object({ id }).transform((it) => ({ ...it, url: `/${it.id}`, n: 1 })),
+      {},
+      { id: text },
+    ],
+    [
+      'no renamed field',
+      z.object({ a: z.number() }).transform(({ a }) => ({ b: a })),
+      { a: 1 },
+      { a: 1 },
+    ],
+    ['no respelled key', z.record(z.string().toLowerCase(), z.number()), { A: 1 }, { A: 1 }],
+    ['no transformed constant', z.object({ price: cents.prefault(500) }), {}, {}],
+  ])('stores the defaults: %s', async (_, schema, value, expected) => {
+    const [json, first, second] = await write(inProcess().db, value, schema);
+    expect(json).toEqual(expected);
+    expect(second).toEqual(first);
+  });
+
+  test.each<[string, any, unknown]>([
+    ['a generated default that is transformed', z.object({ n: cents.prefault(Math.random) }), {}],
+    ['an invalid field with a fallback', z.object({ n: z.number().catch(0) }), { n: 'many' }],
+    ['an invalid value with a fallback', z.object({ n: z.int() }).catch({ n: 0 }), { n: 0.5 }],
+    [
+      'a URL that would be read as the fallback',
+      z.object({ n: z.instanceof(URL).nullable().catch(null) }),
+      { n: new URL('https://a.example/') },
+    ],
+  ])('refuses %s', async (_, schema, value) => {
+    const { db } = inProcess();
+    await expect(write(db, value, schema)).rejects.toThrow('the field "n"');
+    expect(await db.get('k')).toBeNull();
+  });
+
+  test.each<[string, any, object]>([
+    ['a fallback', subscription.catch(free), gold],
+    [
+      "a field's fallback",
+      z.object({ plan: z.string(), until: z.date().nullable().catch(null) }),
+      gold,
+    ],
+    ['a union', z.union([subscription, z.object({ plan: z.string() })]), gold],
+    [
+      'a fallback, beside a string that looks like a date',
+      subscription.extend({ since: z.date(), text: z.string() }).catch(free as never),
+      { ...gold, since: new Date(0), text: new Date(1).toJSON() },
+    ],
+  ])('a date is read back through %s', async (_, schema, value) => {
+    expect((await write(inProcess().db, value, schema)).slice(1)).toEqual([value, value]);
+  });
+});
+
+test('remember stores the default for an undefined result', async () => {
+  const [json, first, second] = (await writes.remember?.(inProcess().db, undefined, id)) ?? [];
+  expect([first, second]).toEqual([json, json]);
+});
+
+test('a repeated put names the default that has changed its body', async () => {
+  const { db } = inProcess();
+  const put = () => db.put('k', {}, { schema: z.object({ id }), once: 'order-1' });
+  await put();
+  const error = { code: 'idempotency-mismatch', message: expect.stringContaining('"id"') };
+  await expect(put()).rejects.toMatchObject(error);
+});
+
+test('a stored date is not replaced by a fallback', async () => {
+  const { db } = inProcess();
+  const schema = subscription.catch(free);
+  await db.put('k', gold);
+  expect((await db.config('', { schema: z.object({ k: schema }), maxAge: '1s' })).get('k')).toEqual(
+    gold,
+  );
+  await db.update('k', (old) => ({ ...old, plan: 'platinum' }) as never, { schema });
+  expect(await stored(db)).toEqual({ plan: 'platinum', until: until.toJSON() });
+});
+
+test('a schema that modifies its input does so once, although it omits a date', async () => {
+  const { db } = inProcess();
+  await db.put('k', { item: { price: 2000 }, until });
+  const schema = z.preprocess(
+    (it: any) => {
+      it.item.price /= 100;
+      return it;
+    },
+    z.object({ item: z.any() }),
+  );
+  expect(await read(db, schema)).toEqual({ item: { price: 20 } });
+});
+
+describe('a backfill', () => {
+  const current = z.object({ total: z.object({ cents: z.number() }) });
+  const first = z
+    .object({ total: z.number() })
+    .transform((old) => ({ total: { cents: old.total * 100 } }));
+  const either = z.union([current, first]);
+  const backfill = (db: Client, schema: any, options: object) =>
+    db.transaction(async (tx) => tx.put('k', (await tx.get<any>('k', { schema }))?.value, options));
+
+  test.each([
+    [either, {}],
+    [either, { schema: either }],
+    [either, { schema: current }],
+    [first, { schema: current }],
+  ])('stores the upgraded value (%#)', async (schema, options) => {
+    const { db } = inProcess();
+    await db.put('k', { total: 12, note: 'x' });
+    await backfill(db, schema, options);
+    expect(await stored(db)).toEqual({ total: { cents: 1200 }, note: 'x' });
+  });
+
+  test('throws if it names no schema that accepts the new shape', async () => {
+    const { db } = inProcess();
+    await db.put('k', { total: 12 });
+    await expect(backfill(db, first, {})).rejects.toThrow('does not match the schema: total');
+  });
+});
+
+test('a put belongs to the read with the same schema', async () => {
+  const { db } = inProcess();
+  const schema = z.object({ n: z.number() });
+  await db.put('k', { n: 1, note: 'x' });
+  await db.transaction(async (tx) => {
+    await tx.get('k', { schema });
+    await tx.get('k', { schema: z.looseObject({}) });
+    tx.put('k', { n: 2 }, { schema });
+  });
+  expect(await stored(db)).toEqual({ n: 2, note: 'x' });
+});
