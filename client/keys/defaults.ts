@@ -50,7 +50,7 @@ export async function withDefaults(
         `${what} lacks ${fieldName(path)}, whose generated default cannot be stored, because the schema transforms it; pass that field yourself`,
       );
   }
-  return { ...read, defaults };
+  return { body: read.body, value: read.value, defaults };
 }
 
 async function addedPaths(schema: Schema<unknown>, read: Read, input: unknown, output: unknown) {

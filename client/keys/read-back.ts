@@ -32,7 +32,15 @@ export async function readBody(schema: Schema<unknown>, body: Body, what: string
   const wire =
     typeof body === 'string' ? { value: body } : { value: base64(body), encoding: 'base64' };
   const { input, value } = await decode(schema, new Item(wire as WireItem), what);
-  return { input: input(), value, body };
+  let copy: unknown;
+  return {
+    value,
+    body,
+    get input() {
+      copy ??= input();
+      return copy;
+    },
+  };
 }
 
 export type Draft = ReturnType<typeof draftOf>;

@@ -32,7 +32,8 @@ export async function encodeTyped(
   );
   if (bytes) throw unreadable(what, `${fieldName(bytes.path)} would no longer be bytes`);
   const [input, output] = [plain(read.input), plain(read.value)];
-  if (isSame(input, output)) return { ...read, defaults: [] };
+  if (differences(input, output).every(({ kind }) => kind === 'missing'))
+    return { body: read.body, value: read.value, defaults: [] };
   // A write-back has checked this, apart from the stored forms that it has kept.
   const [invalidPart] = reading
     ? []
