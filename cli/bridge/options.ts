@@ -12,7 +12,7 @@ import {
 import { renewable } from '../serving/renewal.ts';
 import { secretIn } from '../serving/secrets.ts';
 import { type TlsPolicyFlags, tlsPolicyOf } from '../serving/tls-policy.ts';
-import { originOf } from '../serving/urls.ts';
+import { isLoopback, originOf } from '../serving/urls.ts';
 import type { KeepAlive } from './grpc/server.ts';
 import type { Tls, TlsFiles } from './listener/connections.ts';
 import { oneLineError } from './one-line-errors.ts';
@@ -28,12 +28,14 @@ Options:
                         nodes, separate their URLs with commas or repeat the flag;
                         you can also set QUORATE_TARGET
   --target-cacert FILE  CA certificate to verify the targets with
-  --target-cert FILE    client certificate to present to the targets; requires --target-key
+  --target-cert FILE    client certificate to present to the targets; every client gets the
+                        access that it gives; requires --target-key
   --target-key FILE     private key of --target-cert
   --listen HOST:PORT    address to serve gRPC on (default: 127.0.0.1:2389); can be repeated;
                         port 0 picks a free port
   --tenant NAME         tenant to serve (default: the default tenant)
-  --token SECRET        the token to send to the service; you can also set QUORATE_TOKEN
+  --token SECRET        the token to send to the service for every client; you can also set
+                        QUORATE_TOKEN, with a loopback address or --trusted-ca
   --cert FILE           TLS certificate chain to present to clients; requires --key
   --key FILE            private key of --cert
   --trusted-ca FILE     require clients to present a certificate signed by this CA
@@ -78,7 +80,19 @@ export class BadOptions extends Error {
 /** Returns 'help' for --help. Throws BadOptions. */
 export function readOptions(args: readonly string[], env: NodeJS.ProcessEnv): Options | 'help' {
   const values = parse(args);
-  return values.help ? 'help' : optionsOf(values, env);
+  if (values.help) return 'help';
+  const options = optionsOf(values, env);
+  if (values.token === undefined) refuseSharedToken(options);
+  return options;
+}
+
+/** A shell may have QUORATE_TOKEN only for the client commands, and it is often the deployment's secret. */
+function refuseSharedToken({ target, listen, tls }: Options): void {
+  const exposed = listen.find((address) => !isLoopback(address.replace(/:\d+$/, '')));
+  if (target.token !== null && exposed && !tls?.trustedCa)
+    throw new BadOptions(
+      `QUORATE_TOKEN is set, so every client that can reach ${exposed} would get that token's access. Unset QUORATE_TOKEN for the bridge. To share a token on purpose, pass it with --token, or require client certificates with --trusted-ca`,
+    );
 }
 
 /** Validates the flags, and reads the files that they name. Throws BadOptions. */

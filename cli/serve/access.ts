@@ -29,7 +29,7 @@ function refuseSharedToken(env: NodeJS.ProcessEnv, { clients, certificates }: Li
   );
   if (exposed)
     throw new Error(
-      `QUORATE_TOKEN is set, so every gRPC client that can reach ${bracketed(exposed.host)} would get that token's access. Unset QUORATE_TOKEN for the server. To share a token on purpose, run \`quorate bridge\` with it, or require client certificates with --trusted-ca-file`,
+      `QUORATE_TOKEN is set, so every gRPC client that can reach ${bracketed(exposed.host)} would get that token's access. Unset QUORATE_TOKEN for the server. To share a token on purpose, pass it to \`quorate bridge --token\`, or require client certificates with --trusted-ca-file`,
     );
 }
 

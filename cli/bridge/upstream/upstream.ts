@@ -126,7 +126,7 @@ export class Upstream {
     if (failure.code !== GrpcCode.Unauthenticated || userToken !== '') return failure;
     const why =
       this.target.token === null
-        ? 'the target requires a token; start the bridge with --token, or set QUORATE_TOKEN'
+        ? 'the target requires a token; start the bridge with --token'
         : "the target rejected this bridge's --token";
     return new CallFailed(GrpcCode.Unauthenticated, why);
   }

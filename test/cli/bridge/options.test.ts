@@ -164,3 +164,21 @@ describe('certificates', () => {
     logged.mockRestore();
   });
 });
+
+describe('QUORATE_TOKEN', () => {
+  const read = (...args: string[]) =>
+    readOptions(args, { QUORATE_TOKEN: 'shell' } as unknown as NodeJS.ProcessEnv);
+  const exposed = ['--listen', '127.0.0.1:1', '--listen', '0.0.0.0:1'];
+
+  it.each([[exposed], [['--listen', '[::]:1']], [['--listen', 'host:1']], [[...exposed, ...pair]]])(
+    'is not shared with everyone who can reach %j',
+    (args) => expect(() => read(...args)).toThrow('Unset QUORATE_TOKEN'),
+  );
+
+  it.each([
+    [[], 'shell'],
+    [['--listen', '[::1]:1', '--listen', 'localhost:1'], 'shell'],
+    [[...exposed, ...pair, '--trusted-ca', certPath('authority.pem')], 'shell'],
+    [[...exposed, '--token', 'chosen'], 'chosen'],
+  ])('allows %j', (args, token) => expect(read(...args)).toMatchObject({ target: { token } }));
+});
