@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { type Command, Option } from 'commander';
-import { pastingAdvice } from '../src/common/util/pasted-yaml.ts';
+import { normalizeYaml, pastingAdvice } from '../src/common/util/pasted-yaml.ts';
 import { encodingOf, notText } from '../src/common/util/text.ts';
 import { isProtection, verdictOn } from './unsupported-flags.ts';
 
@@ -35,7 +35,7 @@ export function readConfigFile(path: string, command: Command): ConfigFile {
     // A comment in another encoding does no harm, so invalid bytes are replaced.
     text = new TextDecoder(encodingOf(bytes)).decode(bytes);
     if (text.includes('\0')) throw new Error(`it ${notText}`);
-    return flagsOf(parse(text, { merge: true }) ?? {}, command);
+    return flagsOf(parse(normalizeYaml(text), { merge: true }) ?? {}, command);
   } catch (error) {
     const [reason] = (error as Error).message.split(/:?\n/);
     throw new Error(`--config-file ${path}: ${reason}${pastingAdvice(text)}`);
@@ -44,6 +44,8 @@ export function readConfigFile(path: string, command: Command): ConfigFile {
 
 function flagsOf(document: unknown, command: Command): ConfigFile {
   const settings = [...settingsOf(document)].filter(({ value }) => value !== '');
+  // A file that has lost its content or its line ends would start a server without its protections.
+  if (settings.length === 0) throw new Error('it has no settings; add one, or omit the flag');
   const valueOfFlag = (flag: string) => settings.find((setting) => setting.flag === flag)?.value;
   // Without a list of nodes, etcd runs standalone. So does Quorate, which then has no peer address.
   const isStandalone =

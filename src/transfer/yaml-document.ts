@@ -17,7 +17,7 @@ import {
   visit,
   type YAMLMap,
 } from 'yaml';
-import { pastingAdvice } from '../common/util/pasted-yaml.ts';
+import { normalizeYaml, pastingAdvice } from '../common/util/pasted-yaml.ts';
 import { decodeText, notText } from '../common/util/text.ts';
 
 export type Path = readonly (string | number)[];
@@ -48,8 +48,7 @@ export function parseText(
   const text = decodeText(bytes);
   if (text === null) throw new Error(`${source} ${notText}`);
   const lineCounter = new LineCounter();
-  // Each of several concatenated files may start with a byte order mark.
-  const documents = parseAllDocuments(text.replace(/\r\n?/g, '\n').replace(/^\ufeff/gm, ''), {
+  const documents = parseAllDocuments(normalizeYaml(text), {
     schema: 'failsafe',
     customTags: ['null'],
     merge: true,

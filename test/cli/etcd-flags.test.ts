@@ -137,6 +137,7 @@ peer-transport-security:
   it.each([
     ['UTF-8', text],
     ['UTF-8 with a byte-order mark and CRLF', windows],
+    ['UTF-8 with carriage returns as line ends', text.replaceAll('\n', '\r')],
     ['UTF-16', Buffer.from(windows, 'utf16le')],
     ['big-endian UTF-16', Buffer.from(windows, 'utf16le').swap16()],
   ])('is read in %s', (_, content) => {
@@ -169,6 +170,9 @@ peer-transport-security:
 
   it.each([
     ['peer-transport-security:\n  allowed-cn: [a]', /allowed-cn\. It is not safe to drop/],
+    ['', /has no settings/],
+    ['# A node client-transport-security: client-cert-auth: true', /has no settings/],
+    ['data-dir:\nclient-transport-security:', /has no settings/],
     ['discovery-srv: example.com', /not safe to drop/],
     ['initial-cluster-state: existing', /requires initial-cluster/],
     ['name: a\nname: b', /etcd\.yml: .*unique at line 2/],

@@ -16,3 +16,10 @@ export function jsonCommentAdvice(text: string): string | null {
   const index = withoutStrings.split('\n').findIndex((line) => /(^|[\s,{["])\/[/*]/.test(line));
   return index < 0 ? null : `JSON cannot have comments, so remove the one in line ${index + 1}`;
 }
+
+/**
+ * Prepares a file for the YAML parser, to which a lone carriage return does not end a line or a comment. Each of several
+ * concatenated files may also start with a byte order mark.
+ */
+export const normalizeYaml = (text: string) =>
+  text.replace(/\r\n?/g, '\n').replace(/^\ufeff/gm, '');
