@@ -76,7 +76,7 @@ export function admit(
   if (incoming.site.granted) {
     // The application may have authenticated the request by a cookie.
     if (isCrossOrigin(request) && !isListed(request, env))
-      return surface.denied(foreignGrantReason());
+      return surface.denied(foreignGrantReason(request));
     return surface.authorizesItself
       ? surface.denied(notGranted)
       : serveRequested(surface, serve, incoming);
@@ -116,7 +116,7 @@ function admitCertificate(
     // A browser presents its certificate for any page.
     if (hasToken === null)
       return isForeign(request, env) && !isDeploymentSecret(presented.secret ?? '', env)
-        ? surface.denied(foreignReason())
+        ? surface.denied(foreignReason(request))
         : serveSelected();
     // The token has to be valid, and for the same tenant.
     return admitCaller(surface, serveSelected, { ...incoming, site: { ...site, namedBy: 'path' } });
@@ -171,11 +171,11 @@ function admitCaller(
   if (isAuthorized(request, env, presented.secret)) return serveRequested(surface, serve, incoming);
   if (isLogin(request, site))
     return isForeign(request, env)
-      ? surface.denied(foreignReason())
+      ? surface.denied(foreignReason(request))
       : catchRegistryError(surface, admitLogin(surface, serve, incoming));
   // Only its origin keeps this request from an open server. Without API_TOKEN, no ticket is valid there.
   if (isOpenAt(request, env) && (ticket === null || !configOf(env).apiToken))
-    return surface.denied(foreignReason());
+    return surface.denied(foreignReason(request));
   if (ticket !== null)
     return catchRegistryError(surface, admitTicket(surface, serve, incoming, ticket));
   const assertion = adoptAccessJwt(request, env);

@@ -132,3 +132,11 @@ test.each([
   const expected = isServed ? served : expect.stringMatching(/^403 .*OPEN_DEFAULT=true/);
   expect(await send('POST /v3/kv/range', { host }, { key: btoa('k') })).toEqual(expected);
 });
+
+test('a link or an image of a listed origin is refused, because it names no origin', async () => {
+  const send = deploy({ CORS_ORIGINS: origin });
+  await send('PUT /v1/kv/k', {}, {});
+  const link = { referer: `${origin}/`, 'sec-fetch-site': 'cross-site' };
+  expect(await send('GET /v1/kv/k', link)).toMatch(/^403 .*no Origin header.*crossorigin/);
+  expect(await send('GET /v1/kv/k', page)).toEqual(served);
+});

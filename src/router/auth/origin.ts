@@ -49,11 +49,19 @@ function matches(pattern: string, origin: string): boolean {
 
 const proxyAdvice = 'If the page has this origin, make your proxy set X-Forwarded-Host';
 
-export const foreignReason = () =>
-  `this request is from a page of another origin; send a valid token, or list the origin in ${spelled('CORS_ORIGINS')}. ${proxyAdvice}`;
+/** Listing the origin would not help, because the request does not name it. */
+const withoutOrigin = () =>
+  `this request is from a page of another origin, and has no Origin header, as with a link or an image, so ${spelled('CORS_ORIGINS')} cannot admit it. A listed origin can use fetch instead, or an image with the attribute crossorigin`;
 
-export const foreignGrantReason = () =>
-  `this request is from a page of another origin; list the origin in ${spelled('CORS_ORIGINS')}, where * does not count for a grant. ${proxyAdvice}`;
+export const foreignReason = ({ headers }: Request) =>
+  headers.has('origin')
+    ? `this request is from a page of another origin; send a valid token, or list the origin in ${spelled('CORS_ORIGINS')}. ${proxyAdvice}`
+    : withoutOrigin();
+
+export const foreignGrantReason = ({ headers }: Request) =>
+  headers.has('origin')
+    ? `this request is from a page of another origin; list the origin in ${spelled('CORS_ORIGINS')}, where * does not count for a grant. ${proxyAdvice}`
+    : withoutOrigin();
 
 /** Browsers never look up the names below `localhost`. */
 const loopbackHost = /^((.+\.)?localhost|127(\.\d+){3}|0\.0\.0\.0|\[::1?\])$/;
