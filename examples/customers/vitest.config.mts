@@ -1,13 +1,17 @@
+import { readFileSync } from 'node:fs';
+import { parseEnv } from 'node:util';
 import { cloudflareTest } from '@cloudflare/vitest-plugin';
 import { defineConfig } from 'vitest/config';
 
-const secrets = { INVITE_CODE: 'welcome', SESSION_SECRET: 'test', QUORATE_API_TOKEN: 'sesame' };
+// The development server and the types of `env` use this file too.
+const devEnv = readFileSync(`${import.meta.dirname}/dev.env`, 'utf8');
+const variables = parseEnv(devEnv) as Record<string, string>;
 
 export default defineConfig({
   plugins: [
     cloudflareTest({
       wrangler: { configPath: './wrangler.toml' },
-      miniflare: { bindings: { ...secrets, QUORATE_MEMBERS: '1' } },
+      miniflare: { bindings: { ...variables, QUORATE_MEMBERS: '1' } },
     }),
   ],
   test: { testTimeout: 60_000 },

@@ -109,6 +109,9 @@ it('names the Worker and its bucket after the directory, and keeps the rest', as
   expect(dependencies.quorate).toBe(`file:quorate-worker-${own.version}.tgz`);
   expect(devDependencies.wrangler).toBe(own.devDependencies.wrangler);
   expect(engines).toEqual(own.engines);
+  // Workers Builds reads only this file, in a project and in the repository of the deploy button.
+  for (const version of [read('new/shop/.node-version'), readFileSync('.node-version', 'utf8')])
+    expect(`>=${version.trim()}`).toBe(own.engines.node);
   expect(read('new/shop/README.md')).toContain('npm install quorate@file:');
 });
 

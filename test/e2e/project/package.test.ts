@@ -705,8 +705,11 @@ describe('the package quorate-worker', () => {
 
   it('refuses an older Node', () => expectRefusalOfOldNode(lightDir));
 
-  it('passes the test of examples/starter', async () => {
-    expect(await runVitest(createProject({ example: 'starter' }, lightDir))).toContain('1 passed');
+  it('passes the test of examples/starter, which has the variables of dev.env', async () => {
+    const project = createProject({ example: 'starter' }, lightDir);
+    const test = "it('has its secret', () => expect(env.QUORATE_API_TOKEN).toBe('sesame'));";
+    appendFileSync(join(project, 'worker.test.ts'), test);
+    expect(await runVitest(project)).toContain('2 passed');
   });
 
   it('injects the faults of examples/customers', async () => {
