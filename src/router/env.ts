@@ -18,8 +18,6 @@ export interface RouterEnv extends ControlEnv {
    * used.
    */
   readonly JWT_NETWORK?: Pick<Fetcher, 'fetch'>;
-  /** The real API_TOKEN, where `openStore` has replaced it. */
-  readonly ticketSecret?: string;
   /** The Workers KV namespace that is being moved. */
   readonly QUORATE_OLD_KV?: KVNamespace;
 }

@@ -190,23 +190,26 @@ it('a tenant service serves nobody without a grant, or with one that is undefine
     expect(() => api.fetch('default', request, env, undefined, missing)).toThrow('it is undefined');
 });
 
-it('a ticket from the store is signed with API_TOKEN, and never with a public key', async () => {
-  const statusWith = async (API_TOKEN: string, atService = API_TOKEN) => {
-    const closed = { ...env, API_TOKEN, OPEN_DEFAULT: 'false' };
-    const init = { method: 'POST', body: '{"scope":"watch"}' };
-    const issued = await openStore(closed, 'tickets', create).fetch(
-      'http://quorate/v1/tickets',
-      init,
-    );
-    const { ticket } = await issued.json<{ ticket: string }>();
-    const url = `http://app/kv/t/tickets/v1/watch?prefix=a&ticket=${ticket}`;
-    const request = new Request(url, { headers: { accept: 'text/event-stream' } });
-    const response = await serviceAt('/kv').fetch(request, { ...closed, API_TOKEN: atService });
-    await response.body?.cancel();
-    return response.status;
-  };
-  expect(await statusWith('sesame')).toBe(200);
-  expect([await statusWith('sesame', 'other'), await statusWith('')]).toEqual([401, 401]);
+it.each(['watch', 'snapshot'])(
+  'the store issues no %s ticket, and names a grant',
+  async (scope) => {
+    const store = openStore({ ...env, API_TOKEN: 'sesame' }, 'tickets', create);
+    const init = { method: 'POST', body: JSON.stringify({ scope }) };
+    const response = await store.fetch('http://quorate/v1/tickets', init);
+    expect([response.status, await response.text()]).toEqual([
+      403,
+      expect.stringContaining('a grant'),
+    ]);
+  },
+);
+
+it("the store's fetch serves no admin route, and says what does", async () => {
+  const init = { method: 'POST', body: '{"as":"copy"}' };
+  const response = await openStore(env).fetch('http://quorate/admin/tenants/default/clone', init);
+  expect([response.status, await response.text()]).toEqual([
+    404,
+    expect.stringContaining('connectAdmin'),
+  ]);
 });
 
 it('our own overrides win over the prefixed names, which win over those of the application', async () => {

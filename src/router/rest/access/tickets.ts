@@ -60,6 +60,11 @@ export async function issueTicket(
   call: Call,
   { scope, ttl }: v.InferOutput<typeof ticketBody>,
 ): Promise<Response> {
+  if (call.options.isEmbedded)
+    return problem(
+      'permission-denied',
+      'openStore acts as the operator, so its ticket could read every key, including deleted values; to let a browser watch keys, serve it with tenantServiceAt and a grant',
+    );
   if (call.credentials.apiToken) return issueForToken(call, call.credentials.apiToken, scope, ttl);
   if (!call.credentials.operator) {
     if (configOf(call.env).hasApiToken)
@@ -195,7 +200,7 @@ async function useOnce(env: RouterEnv, tenant: TenantId, nonce: string): Promise
 
 /** Without API_TOKEN the key is random, so that no ticket is valid. */
 function keyOf(env: RouterEnv): Promise<CryptoKey> {
-  const secret = (env.ticketSecret ?? configOf(env).apiToken) || crypto.randomUUID();
+  const secret = configOf(env).apiToken || crypto.randomUUID();
   const algorithm = { name: 'HMAC', hash: 'SHA-256' };
   const bytes = encoder.encode(`quorate ticket ${secret}`);
   return crypto.subtle.importKey('raw', bytes, algorithm, false, ['sign', 'verify']);
