@@ -80,13 +80,22 @@ export async function warnOfImplicitTenants(connection: Connection): Promise<voi
 }
 
 /** Describes each move from Workers KV that had not ended at that time. */
-async function unfinishedMoves(to: Endpoint, at?: string | number, prefix: Key = '') {
+async function unfinishedMoves(
+  to: Endpoint,
+  at?: string | number,
+  prefix: Key = '',
+  mustExist = false,
+) {
   const path = `/v1/moves?${[rangeQuery({ prefix }), queryOf({ at })].filter(Boolean).join('&')}`;
-  const { moves } = await requestJson<V1['moves']>(to, 'GET', path).catch((error) => {
-    // A token may not cover the keys, and the tenant may not exist.
-    if ([401, 403, 404].includes(error.status)) return { moves: [] };
-    throw error;
-  });
+  const headers = mustExist ? { prefer: 'existing-tenant' } : {};
+  const { moves } = await requestJson<V1['moves']>(to, 'GET', path, undefined, headers).catch(
+    (error) => {
+      if (mustExist && error.code === 'tenant-not-found') throw error;
+      // A token may not cover the keys, and the tenant may not exist.
+      if ([401, 403, 404].includes(error.status)) return { moves: [] };
+      throw error;
+    },
+  );
   return moves.map(({ detail }) => detail);
 }
 
@@ -99,7 +108,10 @@ export async function warnOfMoves(to: Endpoint, at?: string | number, prefix?: K
 
 export const allowIncompleteHelp = 'save the file even if a move from Workers KV has uncopied keys';
 
-/** Call it before the keys are read, because a move that ends in between would go unnoticed. */
+/**
+ * Throws if the tenant does not exist, or lacks keys. Call it before the keys are read, because a read would create the
+ * tenant, and a move that ends in between would go unnoticed.
+ */
 export async function requireAllKeys(
   to: Endpoint,
   {
@@ -108,10 +120,10 @@ export async function requireAllKeys(
   }: { readonly at?: string | number | undefined; readonly allowIncomplete?: true },
   prefix?: Key,
 ): Promise<void> {
-  if (allowIncomplete) return warnOfMoves(to, at, prefix);
-  const [move] = await unfinishedMoves(to, at, prefix);
-  if (move)
-    throw new Error(`${move}. To save the file without those keys, pass --allow-incomplete`);
+  const moves = await unfinishedMoves(to, at, prefix, true);
+  if (moves.length > 0 && !allowIncomplete)
+    throw new Error(`${moves[0]}. To save the file without those keys, pass --allow-incomplete`);
+  for (const move of moves) warn(move);
 }
 
 const incomplete = new WeakSet<Connection>();

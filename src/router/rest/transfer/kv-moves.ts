@@ -27,6 +27,7 @@ import { prepareRange, prepareRead, prepareTxn } from '../../../group/prepare.ts
 import { type Call, json, sendRequest } from '../../routing/call.ts';
 import { bytes, type QueryOf, timeout } from '../../routing/params.ts';
 import { Refusal } from '../../routing/problems.ts';
+import { requireTenant } from '../../routing/require-tenant.ts';
 import { readOp } from '../../txn-parts.ts';
 import { pastQuery, revisionOf } from '../history/at.ts';
 import { between, contains, type Interval, withPrefix } from '../keys/interval.ts';
@@ -41,6 +42,8 @@ const [encoder, decoder] = [new TextEncoder(), new TextDecoder()];
 export const movesQuery = { prefix: bytes, timeout, ...pastQuery };
 
 export async function listMoves(call: Call, query: QueryOf<typeof movesQuery>): Promise<Response> {
+  // An export begins with this request. Its other requests are ordinary reads, which create an implicit tenant.
+  if (call.request.headers.get('prefer') === 'existing-tenant') await requireTenant(call);
   const range = withPrefix(query.prefix ?? new Uint8Array());
   const revision = await revisionOf(call, query);
   const found = await unfinishedMoves(

@@ -33,6 +33,7 @@ import { BrokenOff, Upload } from '../../http/upload.ts';
 import { addRevision, type Call, json } from '../../routing/call.ts';
 import { flag, integer, type QueryOf } from '../../routing/params.ts';
 import { problem, Refusal, storeRefusal } from '../../routing/problems.ts';
+import { requireTenant } from '../../routing/require-tenant.ts';
 import { sourceRevisionOf } from '../history/at.ts';
 
 export const restoreQuery = { bump_revision: integer(0, 1e13), replace: flag };
@@ -48,6 +49,7 @@ export async function takeSnapshot(
   at: PointInTime | null,
   keepGoing: KeepAlive,
 ): Promise<Response> {
+  await requireTenant(call);
   const past = await sourceRevisionOf(call, at);
   const backup = await openBackup(call, past ?? 0);
   if (!backup.ok) throw storeRefusal(backup.error, false, backup.detail);
