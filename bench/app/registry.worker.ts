@@ -1,12 +1,17 @@
 /** A Worker that reads, writes and backs up the registry directly (registry.ts). */
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { type RegistryProgress, saveRegistry } from '../../src/control/backups/registry-save.ts';
+import { Retention } from '../../src/control/backups/retention.ts';
 import type { ControlEnv } from '../../src/control/env.ts';
 import { type ControlContext, commit, readRow } from '../../src/control/registry.ts';
 import { ownEnv } from '../../src/entrypoints/config.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 
-const task = { ifChanged: 'everything', isAudit: false, keep: null } as const;
+const task = {
+  ifChanged: 'everything',
+  isAudit: false,
+  retention: new Retention(null, null),
+} as const;
 /** As long as a step of a job. */
 const stepMs = 25_000;
 

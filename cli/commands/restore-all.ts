@@ -51,7 +51,7 @@ export async function restoreAll(connection: Connection, flags: RestoreFlags): P
   const { at, deployment, dryRun, withoutRegistry, replace, revive, runTasks } = flags;
   if (replace)
     warn(
-      'A replaced tenant loses its history, and gets the API tokens of its backup. Newer tokens stop working, and you have to repeat later revocations.',
+      'A replaced tenant loses its history, even if you undo the restore, and gets the API tokens of its backup. Newer tokens stop working, and you have to repeat later revocations.',
     );
   const body = {
     at,
@@ -202,7 +202,7 @@ export function warnOfTokens(): void {
 /** Call it before a restore that replaces a tenant's data. */
 export function warnOfHistory(): void {
   warn(
-    "A restore that replaces a tenant discards its history, including the backup's. To read or revert earlier changes, restore the backup under another name.",
+    "A restore that replaces a tenant discards its history, including the backup's, and undoing the restore does not bring the history back. To read or revert earlier changes, restore the backup under another name.",
   );
 }
 
@@ -212,7 +212,7 @@ export function reportRestored({ wanted, replaced, warning }: Json, name: string
   const former = replaced as { readonly id: string; readonly was_empty: boolean } | undefined;
   if (former?.was_empty === false)
     console.error(
-      `The data from before the restore is kept until it is purged. To bring it back, run: quorate tenants undelete ${name} ${former.id} --replace`,
+      `The data from before the restore is kept until it is purged. To bring it back, without its history, run: quorate tenants undelete ${name} ${former.id} --replace`,
     );
   if (wanted === undefined) return 0;
   console.error(

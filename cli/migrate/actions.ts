@@ -104,7 +104,7 @@ async function replace(run: Run): Promise<void> {
   const head = await source.head();
   const old = await tenant.replace(head.clusterId, source.name);
   report.note(
-    `replaced ${name}, whose API tokens no longer work. Its data is kept as a deleted tenant; to bring it back, run \`quorate tenants undelete ${name} ${old.id} --replace\``,
+    `replaced ${name}, whose API tokens no longer work. Its data is kept as a deleted tenant; to bring it back, without its history, run \`quorate tenants undelete ${name} ${old.id} --replace\``,
   );
   warnOfLowerRevision(run, old, head.revision);
 }

@@ -3,7 +3,7 @@
  *
  * The rule applies to each lineage separately, so a tenant that starts empty after a data loss never
  * displaces the backups of the lost data. A backup that cannot be restored never displaces one that can,
- * and neither does a misdated one.
+ * and neither does a misdated or a final one. A backup that is held (holds.ts) stays whatever the rule says.
  */
 
 import type { Rule } from '../common/settings/settings.ts';
@@ -42,8 +42,8 @@ export async function prune(
 }
 
 /** The last part goes first, so a half-deleted backup never looks finished. */
-function batchesOf({ name, parts, corrections = [] }: Backup): string[][] {
-  const others = [...parts.filter((part) => part !== name), ...corrections];
+function batchesOf({ name, parts, marks = [] }: Backup): string[][] {
+  const others = [...parts.filter((part) => part !== name), ...marks];
   const batches = parts.includes(name) ? [[name]] : [];
   for (let at = 0; at < others.length; at += partsPerBatch)
     batches.push(others.slice(at, at + partsPerBatch));
@@ -92,19 +92,17 @@ function lineagesOf(backups: readonly Backup[]): Backup[][] {
   return lineages;
 }
 
-/** Returns the backups that the rule keeps or that are dated in the future, and those that they build on. */
+/** Returns the backups that the rule keeps, that are held or dated in the future, and those that they build on. */
 function keptOf(all: readonly Backup[], rule: Rule, nowMs: number): Backup[] {
-  const isRestorable = (backup: Backup) => chainOf(all, backup) !== 'broken';
+  const isHeld = ({ keepUntilMs = 0 }: Backup) => keepUntilMs > nowMs;
   return lineagesOf(all.filter((backup) => !isFromFuture(backup, nowMs)))
-    .flatMap((lineage) => [
-      ...retained(lineage, rule),
-      ...retained(lineage.filter(isRestorable), rule),
-      ...retained(
-        lineage.filter((backup) => !backup.corrections && isRestorable(backup)),
-        rule,
-      ),
-    ])
-    .concat(all.filter((backup) => isFromFuture(backup, nowMs)))
+    .flatMap((lineage) => {
+      const restorable = lineage.filter((backup) => chainOf(all, backup) !== 'broken');
+      const wellDated = restorable.filter(({ beforeMs }) => beforeMs === undefined);
+      const ordinary = wellDated.filter(({ isFinal }) => !isFinal);
+      return [lineage, restorable, wellDated, ordinary].flatMap((some) => retained(some, rule));
+    })
+    .concat(all.filter((backup) => isHeld(backup) || isFromFuture(backup, nowMs)))
     .flatMap((backup) => {
       const chain = chainOf(all, backup);
       return chain === 'broken' ? [backup] : chain;

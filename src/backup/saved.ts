@@ -9,7 +9,13 @@
  * A large backup starts with parts that have a number after this name, from `.0001` on. The last part has
  * no number and is written last, so a backup without it is unfinished.
  *
- * A misdated backup gets a correction (order.ts): a file with its name and `.before-2026-12-22T020000Z`.
+ * A name never changes, so later facts are in marks: small files that have the backup's name and a suffix.
+ *
+ *   .before-2026-12-22T020000Z      It is misdated, and was taken before this time (order.ts).
+ *   .keep-until-2026-12-29T020000Z  Retention keeps it until this time (holds.ts).
+ *   .final                          It was taken after its tenant was deleted or replaced.
+ *
+ * Version 0.13.0 ignores the last two, and leaves them behind when it deletes their backup.
  */
 import { type File, type Files, StorageError } from './files.ts';
 
@@ -28,10 +34,11 @@ export interface Backup extends BackupId {
   readonly bytes: number;
   /** The files that exist, in order. */
   readonly parts: readonly string[];
-  /** The files that correct its date, if there are any. */
-  readonly corrections?: readonly string[];
-  /** According to those files, it was taken before this time. */
+  /** The files that mark it, if there are any. The other fields say what they mean. */
+  readonly marks?: readonly string[];
   readonly beforeMs?: number;
+  readonly keepUntilMs?: number;
+  readonly isFinal?: true;
 }
 
 const numberDigits = 4;
@@ -72,6 +79,10 @@ function parseStamp(stamp: string): number {
 export const correctionOf = (name: string, beforeMs: number) =>
   `${name}.before-${stampOf(beforeMs)}`;
 
+export const holdOf = (name: string, untilMs: number) => `${name}.keep-until-${stampOf(untilMs)}`;
+
+export const finalMarkOf = (name: string) => `${name}.final`;
+
 /** Parts are numbered from 1. */
 export function partOf(name: string, number: number): string {
   return `${name}.${String(number).padStart(numberDigits, '0')}`;
@@ -82,41 +93,46 @@ const pattern = new RegExp(
   String.raw`^((?:.*/)?(${stamp})(?:\.g([\da-f]+))?\.r(\d+)(?:\.since-(${stamp}))?\.snapshot(?:\.partial)?)(\.\d{4,})?$`,
 );
 
-const correctionPattern = new RegExp(String.raw`^(.*)\.before-(${stamp})$`);
+const markPattern = new RegExp(
+  String.raw`^(.*\.snapshot)\.(?:before-(${stamp})|keep-until-(${stamp})|final)$`,
+);
 
-/** Finished and unfinished backups, newest first. Files with other names are not ours. */
+type Found = { -readonly [Field in keyof Backup]: Backup[Field] } & { parts: string[] };
+
+/**
+ * Finished and unfinished backups, newest first. Files with other names are not ours. A mark without its backup
+ * counts as an unfinished backup, so that retention and erasure delete it.
+ */
 export function parseListing(files: readonly File[]): Backup[] {
-  const found = new Map<string, Backup & { bytes: number; parts: string[] }>();
+  const found = new Map<string, Found>();
   for (const file of files) {
-    const [, name, at = '', group, revision, since] = pattern.exec(file.name) ?? [];
+    const [, marked, before, until] = markPattern.exec(file.name) ?? [];
+    const [, name, at = '', group, revision, since] = pattern.exec(marked ?? file.name) ?? [];
     if (name === undefined || Number.isNaN(parseStamp(at))) continue;
-    const backup = found.get(name) ?? {
+    if (marked && Number.isNaN(parseStamp(before ?? until ?? at))) continue;
+    const backup: Found = found.get(name) ?? {
       name,
       atMs: parseStamp(at),
       group,
       revision: Number(revision),
       since: since ? parseStamp(since) : null,
       bytes: 0,
-      parts: [] as string[],
+      parts: [],
     };
     found.set(name, backup);
-    backup.parts.push(file.name);
-    backup.bytes += file.bytes;
+    if (marked === undefined) {
+      backup.parts.push(file.name);
+      backup.bytes += file.bytes;
+      continue;
+    }
+    backup.marks = [...(backup.marks ?? []), file.name];
+    if (before) backup.beforeMs = Math.min(backup.beforeMs ?? Infinity, parseStamp(before));
+    else if (until) backup.keepUntilMs = Math.max(backup.keepUntilMs ?? 0, parseStamp(until));
+    else backup.isFinal = true;
   }
   for (const { name, parts } of found.values()) {
     const numberOf = (part: string) => Number(part.slice(name.length + 1) || Infinity);
     parts.sort((a, b) => numberOf(a) - numberOf(b));
-  }
-  for (const file of files) {
-    const [, name = '', before = ''] = correctionPattern.exec(file.name) ?? [];
-    const backup = found.get(name);
-    if (backup === undefined || Number.isNaN(parseStamp(before))) continue;
-    const { corrections = [], beforeMs = Infinity } = backup;
-    found.set(name, {
-      ...backup,
-      corrections: [...corrections, file.name],
-      beforeMs: Math.min(beforeMs, parseStamp(before)),
-    });
   }
   return [...found.values()].sort((a, b) => b.atMs - a.atMs || b.revision - a.revision);
 }

@@ -32,7 +32,7 @@ describe('a round', { tags: 'long' }, () => {
   const all = [...first, 'z'];
   const nextRound = (site: Deployment) => site.world.pass(24 * hour);
   const backupsOf = ({ bucket }: Deployment, name: string) =>
-    bucket.names(`${name}/`).filter((file) => file.includes('.snapshot'));
+    bucket.names(`${name}/`).filter((file) => file.endsWith('.snapshot'));
 
   async function backedUp() {
     const site = await deployed(all, { BACKUP_EVERY: '1d', BACKUP_KEEP: '1 daily' });
@@ -103,7 +103,7 @@ describe('a round', { tags: 'long' }, () => {
     await callsOfRound(site, () =>
       site.request('POST', '/admin/tenants/z/restore', { backup, replace: true }),
     );
-    expect(backupsOf(site, 'z')).toHaveLength(1);
+    expect(backupsOf(site, 'z')).toEqual([backup, expect.any(String)]);
     await nextRound(site);
     const { id } = await site.must('GET', '/admin/tenants/z');
     expect(backupsOf(site, `z.${id}`)).toHaveLength(1);
@@ -114,7 +114,7 @@ describe('a round', { tags: 'long' }, () => {
     const site = await backedUp();
     await put(site, 'z', 'changed');
     await callsOfRound(site, () => site.request('POST', '/admin/erasures', { id: 'z' }));
-    expect([await read(site, 'z'), backupsOf(site, 'z')]).toEqual([404, []]);
+    expect([await read(site, 'z'), site.bucket.names('z/')]).toEqual([404, []]);
   });
 
   test('fails only one tenant when a page stalls', async () => {

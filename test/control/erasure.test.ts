@@ -102,9 +102,10 @@ describe.each([
       expect(filesOf(site)).toEqual(kept);
       if (spared === 'earlier') await site.must('POST', `${acme}/undelete`, { id });
       expect(await read(site, 'acme')).toBe(spared === 'later' ? 'second' : 'first');
-      expect([await read(site, 'acme-2'), site.bucket.names('acme-2').length]).toEqual([
+      expect([await read(site, 'acme-2'), ...site.bucket.names('acme-2')]).toEqual([
         'first',
-        1,
+        expect.stringMatching(/\.snapshot$/),
+        expect.stringContaining('.keep-until-'),
       ]);
     },
   );
@@ -201,7 +202,8 @@ test.each(['delete', 'list'])(
       json: {
         pending: true,
         purged: ['acme'],
-        deleted_files: Number(refused === 'delete'),
+        // The newer backup, and the marks of both.
+        deleted_files: refused === 'delete' ? 3 : 0,
         remaining,
       },
     });
@@ -222,7 +224,8 @@ test('a group that is down delays only its own purge', async () => {
   site.group(id).refuse = () => true;
   expect(await erase(site, id)).toMatchObject({
     purged: ['acme'],
-    deleted_files: 1,
+    // The restored backup and its mark.
+    deleted_files: 2,
     remaining: [{ kind: 'tenant', id }],
   });
   site.group(id).refuse = () => false;

@@ -55,7 +55,7 @@ test('a second deletion is backed up after an outage of the destination, and tha
   expect(await deletedIn(site)).toMatchObject([{ attention: ['unsaved'] }]);
   site.bucket.before = () => {};
   await site.world.pass(hour);
-  const backup = site.bucket.names('acme/').at(-1);
+  const backup = site.bucket.names('acme/').findLast((name) => name.endsWith('.snapshot'));
   await site.must('POST', '/admin/tenants/copy/restore', { backup });
   expect(await read(site, 'copy')).toBe('last');
   await site.must('DELETE', '/admin/tenants/acme?purge=1&id=acme');

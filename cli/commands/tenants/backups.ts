@@ -63,7 +63,7 @@ export function defineBackup(tenants: Command): void {
       )
       .option(
         '--keep <rule>',
-        'backups to keep, like "24 hourly, 7 daily"; the others are deleted',
+        'backups to keep, like "24 hourly, 7 daily"; the others are deleted, unless the service has marked them to be kept',
         keepRule,
       )
       .option('--include-default', 'back up the tenant "default" too', true)
@@ -116,7 +116,11 @@ export function defineBackups(tenants: Command): void {
       ];
       // The status only adds advice to the list.
       const status = await backupStatusOf(connection).catch(() => null);
-      print(connection.isJson, { items, key_id: status?.key_id }, table(items, fields));
+      // `former` would suggest another customer's data.
+      const rows = items.map((item) =>
+        item.same_origin ? { ...item, owner: 'same_origin' } : item,
+      );
+      print(connection.isJson, { items, key_id: status?.key_id }, table(rows, fields));
       if (items.length === 0) console.error(`No backups ${name ? `of ${name} ` : ''}were found.`);
       if (status?.schedule?.next_round_at === null)
         console.error(

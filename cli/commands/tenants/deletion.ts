@@ -88,7 +88,7 @@ export function defineEmpty(tenants: Command): void {
     tenants
       .command('empty <name>')
       .description(
-        'replace a tenant with an empty one that has the same settings; the data can be undeleted',
+        'replace a tenant with an empty one that has the same settings; the data can be undeleted, but without its history',
       ),
     'quorate tenants empty acme',
     async (connection, name: string) => {
@@ -102,7 +102,9 @@ export function defineEmpty(tenants: Command): void {
       const code = await printSettled(connection, tenant, notOpenYet(name));
       const { id, was_empty } = tenant.replaced as { id: string; was_empty: boolean };
       if (!was_empty && !connection.isJson)
-        console.error(`to undo this, run: quorate tenants undelete ${name} ${id} --replace`);
+        console.error(
+          `to bring the data back, without its history, run: quorate tenants undelete ${name} ${id} --replace`,
+        );
       return code;
     },
   );
@@ -117,13 +119,17 @@ export function defineUndelete(tenants: Command): void {
       )
       .option(
         '--replace',
-        'replace the tenant that has the name now, and keep it as a deleted tenant',
+        'replace the tenant that has the name now, and keep it as a deleted tenant; the undeleted tenant loses its history',
       ),
     'quorate tenants undelete acme acme',
     async (connection, name: string, id: string, { replace }: { replace?: true }) => {
       const path = `${tenantPath(name)}/undelete`;
       // The name `default` is never free, so undeleting it is always a replacement.
       const waits = replace || name === defaultTenant;
+      if (waits)
+        warn(
+          'A tenant that is undeleted in place of another loses its history. To read or revert earlier changes, restore one of its backups under another name.',
+        );
       const client = { ...adminEndpoint(connection), ...(waits && { waits }) };
       const tenant = await requestJson(client, 'POST', path, { id, replace });
       if (waits) return printSettled(connection, tenant, notOpenYet(name));

@@ -86,7 +86,7 @@ function confirmReplacement({
       : `The tenant loses every change since ${formatTimestamp(Date.parse(takenAt))}.`;
   return confirmAction({
     action: "Replace the tenant's data",
-    detail: `${loss} Its history is discarded, its API tokens stop working, and its watches are canceled. The replaced data stays in the Deleted list until it is purged, after 7 days by default. Undeleting it reverses this restore.`,
+    detail: `${loss} Its history is discarded, its API tokens stop working, and its watches are canceled. The replaced data stays in the Deleted list until it is purged, after 7 days by default. Undeleting it reverses this restore, but does not bring the history back.`,
     tenant,
     requiresName: 'always',
   });

@@ -21,10 +21,13 @@ export function Schedule({ schedule, keyId, onStarted }: ScheduleProps): JSX.Ele
       const { round } = await call<Admin['backupRound']>(`${adminBase}/backups`, {
         method: 'POST',
       });
-      const started = 'Started backing up the tenants that have changed.';
-      notify({
-        text: round === 'started' ? started : 'A round of backups is already in progress.',
-      });
+      const status =
+        round === 'started'
+          ? 'Started backing up the tenants that have changed.'
+          : 'A round of backups is already in progress, so yours follows it.';
+      const retention =
+        'The new backups, and the last ones before them, are kept for at least 7 days.';
+      notify({ text: keep === null ? status : `${status} ${retention}` });
     } catch (error) {
       notifyWriteError(error, 'start the backups');
     }

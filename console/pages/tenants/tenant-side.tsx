@@ -92,7 +92,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       notify({ text: isPending ? pendingText(name) : done });
     } catch (error) {
       const action = 'Undelete and replace';
-      const detail = `Another tenant is now named ${name}. It will be deleted, and its API tokens will stop working. You can undelete it until its data is purged.`;
+      const detail = `Another tenant is now named ${name}. It will be deleted, and its API tokens will stop working. You can undelete it until its data is purged. The undeleted tenant loses its history.`;
       if ((error as RequestError).code !== 'tenant-exists' || origin.aborted)
         notifyWriteError(error, `undelete ${name}`);
       else if (await confirmAction({ action, detail, tenant: name, requiresName: 'always' }))

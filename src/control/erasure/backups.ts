@@ -103,10 +103,7 @@ const timeOf = ({ atMs }: Backup) => new Date(atMs).toISOString();
 /** `backups` is oldest first, the order in which retention locks expire. `detail` is set if files remain. */
 async function removeAll({ deadline }: ControlContext, files: Files, backups: readonly Backup[]) {
   // The last part goes first, so a half-deleted backup never looks finished.
-  const names = backups.flatMap(({ parts, corrections = [] }) => [
-    ...parts.toReversed(),
-    ...corrections,
-  ]);
+  const names = backups.flatMap(({ parts, marks = [] }) => [...parts.toReversed(), ...marks]);
   let [count, refusals, size] = [0, 0, filesPerBatch];
   let detail: string | undefined;
   for (let at = 0; at < names.length && refusals < refusalsMax;) {

@@ -7,7 +7,7 @@ import { type Backup, backupsIn, brokenChain, chainOf, folderOf } from '../../ba
 import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { isSelected } from '../backups/registry-file.ts';
-import { destinationsToRead, listWithin } from '../backups/storage.ts';
+import { type Destination, destinationsToRead, listWithin } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
 import { listedFileBytes } from '../jobs/width.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
@@ -21,9 +21,12 @@ const listMs = 15_000;
 const roundMsMin = 60_000;
 
 export interface StoredBackup {
+  readonly destination: Destination;
   readonly files: Files;
   readonly backup: Backup;
   readonly chain: readonly Backup[] | 'broken';
+  /** Its folder has no later backup, so retention keeps it as the last of its group. */
+  readonly isLast: boolean;
 }
 export type UsableBackup = StoredBackup & { readonly chain: readonly Backup[] };
 
@@ -56,7 +59,14 @@ export class TenantBackups {
       const files = destination.open();
       const all = backupsIn(await listWithin(listMs, () => files.list(folderOf(entry))));
       const own = all.filter((backup) => isSelected(backup, entry.selectors));
-      found.push(...own.map((backup) => ({ files, backup, chain: chainOf(all, backup) })));
+      for (const backup of own)
+        found.push({
+          destination,
+          files,
+          backup,
+          chain: chainOf(all, backup),
+          isLast: backup === all[0],
+        });
     }
     return new TenantBackups(source, entry, found);
   }

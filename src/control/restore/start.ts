@@ -10,7 +10,9 @@ import {
   newDeployment,
   parseDeployment,
 } from '../backups/deployment.ts';
+import { holdRestored } from '../backups/retention.ts';
 import { startRoundNow } from '../backups/round.ts';
+import { configuredDestination } from '../backups/storage.ts';
 import { dueKey, failureKey, jobIds } from '../jobs/job.ts';
 import { parseEach } from '../parse-row.ts';
 import {
@@ -24,7 +26,13 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { dropRecord, readRecord } from '../rows/records.ts';
-import { isRunning, parseRestore, type Restore, restoreKey } from '../rows/restore.ts';
+import {
+  isRunning,
+  parseRestore,
+  type Restore,
+  type RestoreSource,
+  restoreKey,
+} from '../rows/restore.ts';
 import {
   isPlaceholderFor,
   parseOrFailed,
@@ -34,6 +42,7 @@ import {
 } from '../rows/tenant-restore.ts';
 import { unsupportedTenantReason } from '../tenants/errors.ts';
 import { takeName } from '../tenants/take-name.ts';
+import { parseBackupName } from './choice.ts';
 import { isDeletedEntry, restoredRecord } from './records.ts';
 import { lossNote } from './report.ts';
 import { chooseSource, RestoreError, type RestoreOptions } from './source.ts';
@@ -77,7 +86,9 @@ export async function startRestore(
     // The source is chosen again, because the file that the import cannot read may be lost for good.
     if (isSame) options = requestOf(existing);
   }
-  const source = await chooseSource(context, options);
+  const found = await chooseSource(context, options);
+  // Without a time, these are the lost deployment's last backups, which retention never deletes.
+  const source = options.atMs === undefined ? found : await holdRegistryFiles(context, found);
   return retryOnConflict(async () => {
     const [row, own] = await Promise.all(
       [restoreKey, deploymentKey].map((key) => readRow(context, key)),
@@ -122,6 +133,17 @@ export async function startRestore(
     });
     return restore;
   });
+}
+
+async function holdRegistryFiles({ env }: ControlContext, source: RestoreSource) {
+  const warnings = [...source.warnings];
+  for (const { jurisdiction, parts } of source.files) {
+    const destination = configuredDestination(env, jurisdiction);
+    if (destination === 'none') continue;
+    const warning = await holdRestored(env, destination, parseBackupName(parts.at(-1) as string));
+    if (warning) warnings.push(warning);
+  }
+  return { ...source, warnings };
 }
 
 function requestOf({

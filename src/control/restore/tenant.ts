@@ -16,6 +16,7 @@ import { groupSize } from '../../group/env.ts';
 import { groupOf } from '../../group/group.ts';
 import { abandonTransfer, randomId } from '../../group/snapshot/write.ts';
 import { isInitialized, memberStatus } from '../../group/status.ts';
+import { holdRestored } from '../backups/retention.ts';
 import { backupStatusKey } from '../backups/status.ts';
 import { hasTime, withMoreTime, withOwnDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
@@ -80,7 +81,7 @@ import {
   restoredTenant,
 } from './records.ts';
 import { chooseSuccessor, reserve, takeOver } from './replace.ts';
-import { joinNotes, lossNote } from './report.ts';
+import { infoNote, joinNotes, lossNote } from './report.ts';
 import { addTokens, noTokensNote } from './tokens.ts';
 import { isFoundedBy } from './vacate.ts';
 
@@ -276,8 +277,13 @@ export class TenantRestorer {
       const loaded = await this.send(chosen);
       switch (loaded.kind) {
         case 'done': {
-          const note = backups.noteFor(chosen.backup.name, rejected);
-          return this.finish(entry, chosen.backup, loaded, note).then(() => undefined);
+          const { destination, backup, isLast } = chosen;
+          const warning = !isLast && (await holdRestored(this.base.env, destination, backup));
+          const note = joinNotes(
+            backups.noteFor(backup.name, rejected),
+            !!warning && infoNote(warning),
+          );
+          return this.finish(entry, backup, loaded, note).then(() => undefined);
         }
         case 'paused':
           await this.saveLoading({ transfer: loaded.progress }, { failures: undefined });

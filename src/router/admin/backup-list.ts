@@ -24,6 +24,7 @@ import { defaultTenant, type TenantId, tenantPattern } from '../../common/protoc
 import type { Admin } from '../../common/protocol/responses/admin.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { readDeployment, startOf } from '../../control/backups/deployment.ts';
+import { holdRestored } from '../../control/backups/retention.ts';
 import {
   type BackupStatus,
   backupStatusKey,
@@ -364,6 +365,8 @@ interface StoredBackup {
   readonly frames: AsyncIterable<Uint8Array>;
   /** The jurisdiction of the tenant that was saved. */
   readonly jurisdiction: Jurisdiction | null;
+  /** Exempts the backup from retention for a week. Returns a warning if that fails. */
+  hold(): Promise<string | undefined>;
 }
 
 async function* framesOrRefusal(files: Files, chain: readonly Backup[]) {
@@ -387,7 +390,11 @@ export async function openBackup(env: RouterEnv, name: string): Promise<StoredBa
     const chain = chainOf(all, backup);
     if (chain === 'broken')
       throw new Refusal('bad-snapshot', `the backup cannot be restored: ${brokenChain}`);
-    return { frames: framesOrRefusal(files, chain), jurisdiction: jurisdictionOfFolder(folder) };
+    return {
+      frames: framesOrRefusal(files, chain),
+      jurisdiction: jurisdictionOfFolder(folder),
+      hold: () => holdRestored(env, destination, backup),
+    };
   }
   const quoted = JSON.stringify(name.slice(0, 200));
   throw new Refusal('backup-not-found', `the backup ${quoted} does not exist`);

@@ -14,5 +14,5 @@ export async function serveBackupNow(call: Call): Promise<Response> {
   if (allDestinations(call.env).length === 0) throw new Refusal('bad-request', noDestination());
   if (isRunning(await readRestore(call)))
     throw new Refusal('restore-running', 'backups are paused until the restore has finished');
-  return json({ round: await advanceRound(call) }, {}, 202);
+  return json({ round: await advanceRound(call, { isRequested: true }) }, {}, 202);
 }

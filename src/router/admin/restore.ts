@@ -10,12 +10,7 @@ import * as v from 'valibot';
 import { ownerOf } from '../../backup/saved.ts';
 import { haveNodesChanged } from '../../common/cluster/node-list.ts';
 import type { Jurisdiction } from '../../common/placement/jurisdiction.ts';
-import {
-  defaultTenant,
-  systemTenant,
-  type TenantId,
-  tenantPattern,
-} from '../../common/protocol/member.ts';
+import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
@@ -39,7 +34,6 @@ import { TenantError } from '../../control/tenants/errors.ts';
 import { isAtFloor } from '../../control/tenants/floor.ts';
 import { findOutage, type Outage } from '../../control/tenants/founders.ts';
 import { envAtHome } from '../../control/tenants/home.ts';
-import { firstIdOf } from '../../control/tenants/names.ts';
 import { checkReplaceable } from '../../control/tenants/replace.ts';
 import { RestoredName } from '../../control/tenants/restored-name.ts';
 import { successorOf } from '../../control/tenants/successor.ts';
@@ -98,14 +92,11 @@ export async function restoreAsOperator(
 ): Promise<Response | null> {
   const rights = await operatorAccessOf(request, env);
   if (rights === null || !hasAccess(rights, 'tenants:write')) return null;
-  const isDefault = site.name === defaultTenant;
-  const isImplicit = isDefault || configOf(env).openTenants;
-  if (isImplicit && !new URL(requestUrl(request)).searchParams.has('replace')) {
-    // A name that has no group yet needs no record. A tenant that clients have only read from can
-    // be replaced.
-    const mayReplace = tenantPattern.test(site.name) && (!isDefault || rights === 'operator');
-    if (!mayReplace || !(await needsRecord(env, site.name))) return null;
-  }
+  const isOwnRoute =
+    site.name === defaultTenant &&
+    !new URL(requestUrl(request)).searchParams.has('replace') &&
+    (rights !== 'operator' || !(await needsRecord(env, site.name)));
+  if (isOwnRoute) return null;
   return serveTable(find, request, env, systemTenant, site, runtime);
 }
 
@@ -144,17 +135,17 @@ export async function restoreAsClient(
   return serveTable(findForClient, request, env, systemTenant, site, runtime);
 }
 
-/** Whether the restored group cannot have the name as its ID. */
+/** A restore registers its tenant, except for a `default` whose group can have that name as its ID. */
 async function needsRecord(env: RouterEnv, name: string): Promise<boolean> {
-  return (await wasUsed(env, name)) || (await findOutage(env)) !== null;
+  return name !== defaultTenant || (await defaultWasUsed(env)) || (await findOutage(env)) !== null;
 }
 
-async function wasUsed(env: RouterEnv, name: string): Promise<boolean> {
-  const { members } = await groupStatus(env, firstIdOf(name));
+async function defaultWasUsed(env: RouterEnv): Promise<boolean> {
+  const { members } = await groupStatus(env, defaultTenant);
   if (members.some(isInitialized) || members.some(hasDeletionTombstone)) return true;
   // The tombstones of the name's first ID may have been lost with their nodes.
   const context = { env, deadline: startDeadline(null, steadyMs()) };
-  return haveNodesChanged(env) && (await readRow(context, retiredKey(name))) !== null;
+  return haveNodesChanged(env) && (await readRow(context, retiredKey(defaultTenant))) !== null;
 }
 
 export const restoreBody = requestObject({
@@ -178,8 +169,12 @@ export async function restoreBackup(
   await requireApiToken(call, tenantNameOf(name));
   // A backup's directory starts with its tenant's name, whatever ID that tenant had.
   await requireApiToken(call, backup.split(/[./]/)[0] ?? '');
-  const { frames, jurisdiction } = await openBackup(call.env, backup);
-  const source = { frames, refuse: (refusal: Response) => refusal };
+  const { frames, jurisdiction, hold } = await openBackup(call.env, backup);
+  const open = async () => ({
+    frames,
+    warning: await hold(),
+    refuse: (refusal: Response) => refusal,
+  });
   const savedId = await savedIdOf(call, name, backup);
   // All groups of `default` belong to one customer.
   const isOwnDefault = name === defaultTenant && ownerOf(backup)?.name === name;
@@ -189,7 +184,7 @@ export async function restoreBackup(
     if (!other_origin && !isOwnDefault && savedId !== originOf(record.tenant).id)
       throw otherOriginError(record.tenant, backup);
   };
-  return restoreNamed(call, name, () => source, { bump_revision: null, replace }, keepGoing, {
+  return restoreNamed(call, name, open, { bump_revision: null, replace }, keepGoing, {
     jurisdiction,
     origin: await originOfBackup(call, name, backup),
     savedId,
@@ -251,7 +246,7 @@ interface RestoreOptions extends Inherited {
 async function restoreNamed(
   original: Call,
   raw: string,
-  openSource: () => SnapshotSource,
+  openSource: () => SnapshotSource | Promise<SnapshotSource>,
   query: QueryOf<typeof restoreQuery>,
   keepGoing: KeepAlive,
   { check, savedId = null, ...inherited }: RestoreOptions = {},
@@ -272,7 +267,7 @@ async function restoreNamed(
     if (record.modRevision === 0n && (await countVoters(original.env, id)) === 0)
       return restoreTenant(
         { ...original, tenant: id },
-        openSource(),
+        await openSource(),
         { ...query, replace: false },
         keepGoing,
       );
@@ -291,9 +286,10 @@ async function restoreNamed(
   const restored = { ...original, env: envFor(env, tenant), tenant: tenant.id };
   const hooks = new RestoredName(call, tenant, record, { ifEmpty: !query.replace, outage });
   await hooks.beforeUpload();
-  const warning = originWarning(tenant, savedId);
-  const source = { ...openSource(), warning };
-  return restoreTenant(restored, source, query, keepGoing, hooks);
+  const source = await openSource();
+  const warnings = [originWarning(tenant, savedId), source.warning].filter(Boolean);
+  const warning = warnings.join('; ') || undefined;
+  return restoreTenant(restored, { ...source, warning }, query, keepGoing, hooks);
 }
 
 /**

@@ -105,7 +105,7 @@ export const adminOperations: Operations = {
     },
   },
   'POST /admin/tenants/{name}/undelete': {
-    text: 'Undelete a tenant',
+    text: 'Undelete a tenant. If it replaces another tenant, it loses its history.',
     problems: ['tenant-exists'],
     path: '/admin/tenants/acme/undelete',
     body: { id: 'acme' },
@@ -200,7 +200,7 @@ export const adminOperations: Operations = {
     },
   },
   'POST /admin/backups': {
-    text: 'Back up now. Starts the next round of scheduled backups, which saves the tenants that have changed, and returns without waiting for it.',
+    text: "Back up now. Starts the next round of scheduled backups, which saves the tenants that have changed, and returns without waiting for it. If a round is `running`, the requested one follows it. Retention keeps each tenant's new backup, and its newest one from before the request, for seven days.",
     isHarmless: true,
     problems: ['restore-running'],
     status: 202,
