@@ -113,7 +113,7 @@ test.each([
   await acme.expectSettled([741], ['sam'], 741);
 });
 
-describe('a restored tenant without a record', () => {
+describe('a tenant that is restored under an unused name', () => {
   async function restore(prepare: (acme: Acme) => void = () => {}) {
     const acme = new Acme({ OPEN_TENANTS: 'true', MEMBERS: '3' });
     const { fleet } = acme;
@@ -142,8 +142,10 @@ describe('a restored tenant without a record', () => {
       },
     ],
   ])('gets its members %s, and the response is 201', async (_, prepare) => {
-    const { acme, status, voters } = await restore(prepare);
+    const { acme, status, voters, warning } = await restore(prepare);
     expect([status, voters]).toEqual([201, [1, 2, 3]]);
+    const isRegistered = acme.fleet.registryKeys('tenants/acme').length > 0;
+    expect(warning).toEqual(isRegistered ? undefined : expect.stringContaining('--adopt'));
     await acme.pass(minuteMs);
     expectMembers(acme, [1, 2, 3]);
   });

@@ -7,7 +7,13 @@
 import { configOf } from '../../common/settings/config.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
-import { type ControlContext, RegistryConflict, readRow, tenantKey } from '../registry.ts';
+import {
+  type ControlContext,
+  RegistryConflict,
+  RegistryError,
+  readRow,
+  tenantKey,
+} from '../registry.ts';
 import { type Founders, retiredKey, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { firstDue } from '../rows/records.ts';
 import { replaceableRecord } from './current.ts';
@@ -42,6 +48,8 @@ export class RestoredName {
   replaced: Replaced | undefined;
   /** The group has the name, but may refuse requests until the tenant's job has opened it. */
   mayBeClosed = false;
+  /** The registry has failed, but the group serves as an implicit tenant. */
+  isImplicit = false;
 
   constructor(
     context: () => ControlContext,
@@ -118,6 +126,8 @@ export class RestoredName {
       // A larger group is opened before it gets its members, which the caller waits for.
       if (!progress.isFinished && tenant.size === 1) await this.open(progress.tenant);
     } catch (error) {
+      this.isImplicit = error instanceof RegistryError && holder === null && this.reserved === null;
+      if (this.isImplicit) return;
       if (error instanceof TenantError)
         await discardSuccessor(this.context(), tenant.id).catch(() => {});
       throw error;

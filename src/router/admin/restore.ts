@@ -34,6 +34,7 @@ import { TenantError } from '../../control/tenants/errors.ts';
 import { isAtFloor } from '../../control/tenants/floor.ts';
 import { findOutage, type Outage } from '../../control/tenants/founders.ts';
 import { envAtHome } from '../../control/tenants/home.ts';
+import { firstIdOf } from '../../control/tenants/names.ts';
 import { checkReplaceable } from '../../control/tenants/replace.ts';
 import { RestoredName } from '../../control/tenants/restored-name.ts';
 import { successorOf } from '../../control/tenants/successor.ts';
@@ -81,7 +82,7 @@ const find = createRouteFinder([
 ]);
 
 /**
- * Serves the restore if the client may create the tenant and the tenant needs a registry record.
+ * Serves the restore, and registers the tenant, if the client may create tenants. An unused `default` needs no record.
  * Otherwise returns null, and the tenant's own route serves the request. Throws RegistryError.
  */
 export async function restoreAsOperator(
@@ -135,17 +136,17 @@ export async function restoreAsClient(
   return serveTable(findForClient, request, env, systemTenant, site, runtime);
 }
 
-/** A restore registers its tenant, except for a `default` whose group can have that name as its ID. */
+/** Whether the restored group cannot have the name as its ID. */
 async function needsRecord(env: RouterEnv, name: string): Promise<boolean> {
-  return name !== defaultTenant || (await defaultWasUsed(env)) || (await findOutage(env)) !== null;
+  return (await wasUsed(env, name)) || (await findOutage(env)) !== null;
 }
 
-async function defaultWasUsed(env: RouterEnv): Promise<boolean> {
-  const { members } = await groupStatus(env, defaultTenant);
+async function wasUsed(env: RouterEnv, name: string): Promise<boolean> {
+  const { members } = await groupStatus(env, firstIdOf(name));
   if (members.some(isInitialized) || members.some(hasDeletionTombstone)) return true;
   // The tombstones of the name's first ID may have been lost with their nodes.
   const context = { env, deadline: startDeadline(null, steadyMs()) };
-  return haveNodesChanged(env) && (await readRow(context, retiredKey(defaultTenant))) !== null;
+  return haveNodesChanged(env) && (await readRow(context, retiredKey(name))) !== null;
 }
 
 export const restoreBody = requestObject({

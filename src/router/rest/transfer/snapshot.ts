@@ -30,10 +30,10 @@ import {
 } from '../../../group/snapshot/write.ts';
 import { streamBytes } from '../../http/byte-stream.ts';
 import { BrokenOff, Upload } from '../../http/upload.ts';
+import { requireTenant } from '../../require-tenant.ts';
 import { addRevision, type Call, json } from '../../routing/call.ts';
 import { flag, integer, type QueryOf } from '../../routing/params.ts';
 import { problem, Refusal, storeRefusal } from '../../routing/problems.ts';
-import { requireTenant } from '../../routing/require-tenant.ts';
 import { sourceRevisionOf } from '../history/at.ts';
 
 export const restoreQuery = { bump_revision: integer(0, 1e13), replace: flag };
@@ -101,6 +101,8 @@ export interface RestoreHooks {
   readonly replaced?: Replaced | undefined;
   /** True if the group has replaced a tenant but may not accept requests yet. */
   readonly mayBeClosed?: boolean;
+  /** True if the group has its name, but could not be registered. */
+  readonly isImplicit?: boolean;
   /** Both are set if the group starts while a node is down. */
   readonly outage?: Outage | null;
   readonly founders?: Founders | undefined;
@@ -167,6 +169,9 @@ function errorResponse(error: unknown): Response {
   throw error;
 }
 
+const unregistered = (name: string) =>
+  `the registry is unavailable, so the tenant may not be registered; to register it, run: quorate tenants create ${name} --adopt`;
+
 /** The restored group has one member. A tenant with a record gets the others from its job. */
 async function addMembers(
   call: Call,
@@ -175,7 +180,10 @@ async function addMembers(
   hooks: RestoreHooks,
   sourceWarning: string | undefined,
 ): Promise<Response> {
-  const { replaced, outage } = hooks;
+  const { replaced, outage, isImplicit } = hooks;
+  const warningWith = (more?: string) =>
+    [sourceWarning, isImplicit && unregistered(call.tenant), more].filter(Boolean).join('; ') ||
+    undefined;
   const revision = Math.max(loaded, replaced ? revisionAbove(replaced) : 0);
   const { env, tenant, request } = call;
   const size = groupSize(env, tenant);
@@ -185,14 +193,15 @@ async function addMembers(
     revision,
     voters: [receiverOf(hooks.founders) ?? foundingSlots[0]],
     replaced,
-    warning: sourceWarning,
+    warning: warningWith(),
   };
   if (hooks.mayBeClosed) {
     const detail = 'the tenant does not accept requests yet; see GET /admin/jobs';
     return json({ ...restored, wanted: restored.voters, detail }, headers, 202);
   }
   if (size === 1) return json(restored, headers, 201);
-  const obstacle = hooks === noHooks ? await growRestored(env, tenant, size) : undefined;
+  const obstacle =
+    hooks === noHooks || isImplicit ? await growRestored(env, tenant, size) : undefined;
   const wanted = expectedVoters(env, tenant, size);
   const count = Math.min(size, wanted.length);
   const reachable = Math.min(count, outage ? reachableSize(env, tenant, outage) : count);
@@ -200,7 +209,7 @@ async function addMembers(
   const voters = await awaitVoters(env, tenant, reachable, isWanted);
   const missing =
     outage && missingMembers({ name: 'the tenant', size: count }, voters.length, outage);
-  const warning = [sourceWarning, missing?.warning].filter(Boolean).join('; ') || undefined;
+  const warning = warningWith(missing?.warning);
   if (voters.length >= reachable) return json({ ...restored, voters, warning }, headers, 201);
   const detail = obstacle ?? 'the other members are still being added; see GET /admin/jobs';
   return json({ ...restored, wanted, detail }, headers, 202);

@@ -2,13 +2,13 @@
  * With OPEN_TENANTS, every name leads to a group, and any call creates it. A backup of a misspelled name would then
  * succeed with no data, so it checks the name first.
  */
-import { defaultTenant, type TenantId, tenantPattern } from '../../common/protocol/member.ts';
-import { configOf } from '../../common/settings/config.ts';
-import type { ControlContext } from '../../control/registry.ts';
-import { hasData } from '../../control/restore/vacate.ts';
-import { readAnyRecord } from '../../control/rows/implicit.ts';
-import { TenantError } from '../../control/tenants/errors.ts';
-import { groupStatus, witnessesOf } from '../../group/status.ts';
+import { defaultTenant, type TenantId, tenantPattern } from '../common/protocol/member.ts';
+import { configOf } from '../common/settings/config.ts';
+import type { ControlContext } from '../control/registry.ts';
+import { hasData } from '../control/restore/vacate.ts';
+import { readAnyRecord } from '../control/rows/implicit.ts';
+import { TenantError } from '../control/tenants/errors.ts';
+import { groupStatus, witnessesOf } from '../group/status.ts';
 
 /**
  * Throws TenantError if the tenant is neither registered nor `default`, and has never held data. Creates no group.
