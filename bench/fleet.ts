@@ -56,12 +56,13 @@ async function measure({ count, delays = 'ideal', calls = 'uncounted', key, rele
   const bundle = release
     ? compile(transformSync(releasedScript(), { format: 'cjs' }).code)
     : await bundleFile('src/index.ts');
-  let site = new Stores(bundle, calls, key ? { QUORATE_BACKUP_KEYS: backupKey(1).text } : {});
+  // A tenant is saved again for two hours after its last write.
+  const vars = { BACKUP_EVERY: '1h', ...(key && { QUORATE_BACKUP_KEYS: backupKey(1).text }) };
+  let site = new Stores(bundle, calls, vars);
   site.delays = delaysByName[delays] ?? idealDelays;
   await site.populate(count);
   await site.backUp();
   // Like every night's round, the second one also deletes a backup of each tenant.
-  await site.world.pass(60_000);
   const earlier = new Set(site.bucket.names('c'));
   const roundSeconds = await site.backUp();
   const saved = site.bucket.names('c').filter((name) => !earlier.has(name)).length;

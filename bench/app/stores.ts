@@ -81,15 +81,18 @@ export class Stores extends Cloud {
     return moved;
   }
 
-  /** Returns the round's duration in seconds. */
+  /** Returns the duration of the next scheduled round in seconds. A requested round would also write marks. */
   async backUp(): Promise<number> {
-    const startMs = this.world.now;
-    await this.must('POST', '/admin/backups');
-    for (;;) {
-      await this.world.pass(500);
-      const { schedule } = await this.must<Admin['backupStatus']>('GET', '/admin/backups/status');
-      if (schedule?.next_round_at) return (this.world.now - startMs) / 1_000;
-    }
+    const nextRoundMs = async () => {
+      for (; ; await this.world.pass(500)) {
+        const { schedule } = await this.must<Admin['backupStatus']>('GET', '/admin/backups/status');
+        if (schedule?.next_round_at) return Date.parse(schedule.next_round_at);
+      }
+    };
+    const startMs = await nextRoundMs();
+    await this.world.pass(startMs + 500 - this.world.now);
+    await nextRoundMs();
+    return (this.world.now - startMs) / 1_000;
   }
 
   /** The empty deployment that follows the loss of this one. */

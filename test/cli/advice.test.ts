@@ -1,7 +1,7 @@
 /** Tests the advice that the CLI adds to the service's error messages. */
 import { expect, it } from 'vitest';
 import { callsWith } from '../../cli/commands/connection.ts';
-import { requestJson } from '../../cli/commands/requests.ts';
+import { requestJson, requireAllKeys } from '../../cli/commands/requests.ts';
 import { explainError } from '../../cli/commands/run.ts';
 import { Calls } from '../../client/transport/calls.ts';
 import { etcdErrors } from '../../src/common/protocol/errors.ts';
@@ -37,3 +37,29 @@ it('advises no option after an unknown outcome, because many calls and commands 
     /^commit-timeout: [^;]+; check whether the write took effect before you repeat it$/,
   );
 });
+
+it.each([{}, { allowIncomplete: true } as const])(
+  'a snapshot or an export with %j begins by requiring its tenant',
+  async (flags) => {
+    const fetch = async (url: string, init: RequestInit) => {
+      if (new Request(url, init).headers.get('prefer') !== 'existing-tenant')
+        return Response.json({ moves: [] });
+      const headers = { 'content-type': 'application/problem+json' };
+      const problem = {
+        status: 404,
+        code: 'tenant-not-found',
+        detail: 'no',
+        retryable: false,
+        outcome: 'not-applied',
+      };
+      return Response.json(problem, { status: 404, headers });
+    };
+    const calls = new Calls({
+      ...callsWith({ server: 'http://kv.example' }).settings,
+      binding: { fetch },
+    });
+    await expect(requireAllKeys({ calls }, flags)).rejects.toMatchObject({
+      code: 'tenant-not-found',
+    });
+  },
+);

@@ -94,6 +94,14 @@ it("keeps the last backup of another group, and prunes its own group's", async (
   expect(filesOf('acme')).toEqual([lost, fresh]);
 });
 
+it("honours the service's marks, and writes none", async () => {
+  const [held, expired] = [1, 2].map((day) => `2020-01-0${day}T010000Z.gbb.r150.snapshot`);
+  const kept = [`${held}`, `${held}.keep-until-2999-01-01T000000Z`];
+  createBackups('acme', ...kept, `${expired}`, `${expired}.keep-until-2020-01-09T010000Z`);
+  expect(await run([tenant('acme')])).toBe(0);
+  expect(filesOf('acme')).toEqual([...kept, fresh]);
+});
+
 it('saves a tenant with a jurisdiction only where the operator allows it', async () => {
   const old = createBackups(
     'bank',

@@ -75,6 +75,31 @@ it.each([
   expect(errors.includes('discards its history')).toBe(warns);
 });
 
+it.each([
+  'restore acme acme/2027-01-01T000000Z.r2.snapshot --replace',
+  'undelete acme acme --replace',
+])('%s says beforehand that the undeleted data has no history', async (words) => {
+  let before = '';
+  await tenants(words, () => {
+    before ||= vi.mocked(console.error).mock.calls.join('\n');
+    return [200, { name: 'acme', state: 'active' }];
+  });
+  expect(before).toMatch(
+    /undoing the restore does not bring the history back|undeleted .* loses its history/,
+  );
+});
+
+it("the list tells a tenant's own earlier backups from another customer's", async () => {
+  const output = vi.spyOn(console, 'log').mockImplementation(() => {});
+  onTestFinished(() => output.mockRestore());
+  const items = [
+    { backup: 'own', owner: 'former', same_origin: true },
+    { backup: 'other', owner: 'former' },
+  ];
+  await tenants('backups acme', () => [200, { items, next_cursor: null }]);
+  expect(output.mock.calls.join('\n')).toMatch(/own +same_origin\s+other +former/);
+});
+
 it('a dry run exits with 4 if only a later page is incomplete', async () => {
   const { code } = await tenants('restore --all --dry-run --replace', (request) => {
     const isLast = request.includes('"cursor"') && request.includes('"replace":true');

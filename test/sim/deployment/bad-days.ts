@@ -34,7 +34,9 @@ export async function restoreWithoutNode(run: Run, name: string): Promise<void> 
   const ids = [await prepare(run, name, 3)];
   await run.insist('POST', '/admin/backups');
   await fleet.sleep(5 * minute);
-  const backup = fleet.bucket.names('').findLast((file) => ownerOf(file)?.id === ids[0]) as string;
+  const backup = fleet.bucket
+    .names('')
+    .findLast((file) => ownerOf(file)?.id === ids[0] && file.endsWith('.snapshot')) as string;
   const node = run.anyRouter();
   stop(run, [node]);
   await fleet.sleep(minute);

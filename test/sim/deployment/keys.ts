@@ -131,7 +131,8 @@ async function backUp(run: Run, view: OperatorView): Promise<void> {
     await fleet.sleep(10 * minute);
     await view.require(systemTenant, 'healthy');
     for (const folder of [...names, '_registry']) {
-      const newest = fleet.bucket.names(`${folder}/`).at(-1) ?? '';
+      const newest =
+        fleet.bucket.names(`${folder}/`).findLast((file) => file.endsWith('.snapshot')) ?? '';
       const hasWrite = folder !== 'acme' || newest.includes(`.r${revision}.`);
       if (!hasWrite || keyIdOfFile(objects.get(newest) as Uint8Array) !== current)
         throw new Violation(
