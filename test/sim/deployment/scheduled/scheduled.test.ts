@@ -5,7 +5,7 @@ import { type Added, checkTaskStart, Model, type Step, type TaskRun } from './ch
 
 test('rule 27: simulated calls run as promised', { tags: 'long', timeout: 300_000 }, async () => {
   const events = new Set<string>();
-  for (const seed of [1, 2, 3, 4, 5, 6, 8, 14]) {
+  for (const seed of [1, 2, 3, 4, 5, 6, 8, 10, 14, 43]) {
     const occurred = await simulate(seed, undefined, 'scheduled').catch((error: Error) => {
       error.message += `\n${replayOf(seed, 'scheduled')}`;
       throw error;
