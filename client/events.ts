@@ -38,7 +38,7 @@ export type ClientEvent =
   /** The circuit breaker has opened or closed. */
   | {
       readonly type: 'circuit';
-      /** While it is `open`, calls throw `circuit-open`. */
+      /** While it is `open`, new calls throw `circuit-open`. */
       readonly state: 'open' | 'closed';
       /** The milliseconds until the next probe, or 0 if it has closed. */
       readonly openMs: number;

@@ -148,5 +148,5 @@ export const bindingRows: (BindingSetup & { name: string; workload: Workload })[
     workload: puts({}, { readsFirst: true }),
     ...local,
   },
-  { name: '10 puts a second with `once`', workload: puts({ once: true }) },
+  { name: '10 puts a second with `once: false`', workload: puts({ once: false }) },
 ];

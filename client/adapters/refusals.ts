@@ -8,6 +8,8 @@ import { cacheOwnerOf, setRecent } from '../internal.ts';
 import type { Calls } from '../transport/calls.ts';
 
 const askEveryMs = 1_000;
+/** More concurrent requests for one subject count as a flood. */
+const inFlightMax = 8;
 /** Visitors may choose their IDs, so a bounded number of entries is not enough. */
 const nameLengthMax = 2_000;
 
@@ -22,6 +24,8 @@ interface Entry<T> {
 
 /** It holds no promises, because a Worker's I/O ends with the request that began it. */
 const entries = new Map<string, Entry<unknown>>();
+/** The requests of `unlessFlooded` that are in flight, by subject. */
+const inFlight = new Map<string, number>();
 const ownerIds = new WeakMap<object, number>();
 let owners = 0;
 const lastResets = new Map<string, number>();
@@ -70,6 +74,15 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
       await currentToken()?.then(
         (current) => setRecent(entries, name, { value, token: current, ...times }),
         () => {},
+      );
+    },
+    /** Calls `send`, or returns null if the subject's last request was refused, or too many are in flight. */
+    unlessFlooded<R>(send: () => Promise<R>): Promise<R> | null {
+      const count = () => inFlight.get(name) ?? 0;
+      if (last || count() >= inFlightMax || text.length > nameLengthMax) return null;
+      setRecent(inFlight, name, count() + 1);
+      return send().finally(() =>
+        count() > 1 ? inFlight.set(name, count() - 1) : inFlight.delete(name),
       );
     },
     forget: () => void entries.delete(name),

@@ -52,7 +52,6 @@ function driverOf(db: () => Client, { prefix = 'unstorage/', ttl }: DriverOption
     const seconds = options?.ttl ?? ttl ?? 0;
     await db().put(prefix + key, value, {
       ttl: seconds === 0 ? undefined : `${seconds}s`,
-      once: false,
     });
   }
 

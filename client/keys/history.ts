@@ -1,8 +1,9 @@
 /** The history of the keys: iterates over the pages of `GET /v1/changes`, and reverts keys. */
 
+import { isCode } from '../errors.ts';
 import type { Rules } from '../rules.ts';
 import * as rule from '../rules.ts';
-import type { CallOptions, Calls } from '../transport/calls.ts';
+import { asWrite, type CallOptions, type Calls } from '../transport/calls.ts';
 import {
   type Moment,
   queryOf,
@@ -119,6 +120,8 @@ export interface RevertOptions extends CallOptions {
   readonly unchangedSince?: number | undefined;
   /** Reverts even if keys from Workers KV may be lost. */
   readonly force?: boolean | undefined;
+  /** Sends an idempotency key, so that a second copy of the request undoes no newer write. Default: the client's `once`. Pass a string to use your own key. */
+  readonly once?: boolean | string | undefined;
 }
 
 export const revertRules = {
@@ -126,6 +129,7 @@ export const revertRules = {
   dryRun: rule.guard(rule.boolean),
   unchangedSince: rule.guard(rule.printable),
   force: rule.boolean,
+  once: rule.once,
   ...rule.call,
 } satisfies Rules<RevertOptions>;
 
@@ -148,12 +152,38 @@ export interface WireReverted extends Omit<Reverted, 'keys'> {
   readonly keys?: readonly { type: 'put' | 'delete'; key: string; key_encoding?: string }[];
 }
 
+/**
+ * Sends a revert with an idempotency key. While the server or a member runs 0.13.0, the service refuses the key, and a
+ * revert whose caller has chosen none is sent without it.
+ */
+export async function sendRevert<T>(
+  once: boolean | string,
+  send: (headers: Readonly<Record<string, string>>) => Promise<T>,
+): Promise<T> {
+  try {
+    return await send(asWrite(once).headers ?? {});
+  } catch (error) {
+    const isKeyRefused = isCode(error, 'bad-request') && error.message.includes('idempotency-key');
+    if (once !== true || !isKeyRefused) throw error;
+    return send({});
+  }
+}
+
 /** Makes a single attempt, which may take the whole timeout. */
 export async function revert(calls: Calls, request: Range & RevertOptions): Promise<Reverted> {
-  const { at, dryRun, unchangedSince, force, timeout, signal, ...range } = request;
+  const {
+    at,
+    dryRun,
+    unchangedSince,
+    force,
+    once = calls.settings.once,
+    timeout,
+    signal,
+    ...range
+  } = request;
   refuseLostBound(range);
   if (!dryRun) refuseEmptyBounds(range, 'revert');
-  const { restored, deleted, leased, revision, keys, warning } = await calls.json<WireReverted>({
+  const sent = {
     method: 'POST',
     path: '/v1/revert',
     kind: dryRun ? 'read' : 'write',
@@ -171,8 +201,12 @@ export async function revert(calls: Calls, request: Range & RevertOptions): Prom
       leased: 'number',
       revision: 'number',
     },
-    options: { timeout, signal },
-  });
+    options: calls.begin({ timeout, signal }),
+  } as const;
+  const { restored, deleted, leased, revision, keys, warning } = await sendRevert(
+    !dryRun && once,
+    (headers) => calls.json<WireReverted>({ ...sent, headers }),
+  );
   const named = keys?.map(({ type, key, key_encoding }) => ({
     type,
     key: keyOf(key, key_encoding),

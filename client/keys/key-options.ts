@@ -18,8 +18,8 @@ export interface WriteOptions extends CallOptions {
   readonly ifRevision?: number | undefined;
   /**
    * Sends an idempotency key, so that the write is applied once however often it is sent. Default: the client's
-   * `once`, which is true. `ifRevision` implies this. Pass a string to use your own key. A key is remembered for at least
-   * 90 seconds, and for 24 hours if it is among the tenant's latest 65,536 and no write needs its space.
+   * `once`, which is true. `ifRevision` implies this. Pass a string to use your own key. Your key is remembered for 24
+   * hours, unless callers choose 65,536 newer ones or a write needs its space, and always for 90 seconds.
    */
   readonly once?: boolean | string | undefined;
 }

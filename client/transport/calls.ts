@@ -97,9 +97,10 @@ export class Calls {
       if (failure.outcome === 'unknown' || !canFailOver(this, failure, tried) || nowMs() >= untilMs)
         throw errorOf(failure);
     }
+    const isAdmitted = !this.breaker.isOpen();
     return this.gate(
       limits,
-      (permit) => retry(this, request, limits, permit),
+      (permit) => retry(this, request, limits, permit, isAdmitted),
       request.isFinal,
     ) as Promise<T>;
   }
@@ -157,12 +158,16 @@ export class Calls {
   }
 }
 
-/** Repeats the request until it succeeds, until another attempt is unsafe or useless, or until the time is up. */
+/**
+ * Repeats the request until it succeeds, until another attempt is unsafe or useless, or until the time is up.
+ * `isAdmitted`: the circuit was closed when the call began.
+ */
 async function retry(
   calls: Calls,
   request: ApiRequest,
   limits: Limits,
   permit: Permit,
+  isAdmitted: boolean,
 ): Promise<unknown> {
   const { signal, [deadline]: untilMs } = limits;
   const resends = new Resends(request);
@@ -170,8 +175,8 @@ async function retry(
     if (signal?.aborted) throw abortedBy(signal, resends.isUncertain);
     const openMs = circuitOpenMs(calls, request, permit);
     if (openMs > 0) {
-      // Only a call that was sent before the circuit opened waits for it to close.
-      if (failures === 0 || nowMs() + openMs >= untilMs)
+      // Only a call that was sent or queued before the circuit opened waits for it to close.
+      if ((failures === 0 && !isAdmitted) || nowMs() + openMs >= untilMs)
         throw circuitOpen(openMs, resends.isUncertain);
       await pause(openMs, signal);
       continue;
@@ -407,5 +412,8 @@ export function asWrite(
       '`once` must be printable ASCII, because it is sent in a header; encode or hash your key',
     );
   const hasChosenKey = once !== true;
-  return { kind: 'once', headers: { ...headers, 'idempotency-key': `"${key}"` }, hasChosenKey };
+  // The service keeps a chosen key for longer, but a hash or a UUID without dashes would pass for a random one.
+  const mark = hasChosenKey && /^[\da-f]{32}$/.test(key) && { prefer: 'key=chosen' };
+  const all = { ...headers, ...mark, 'idempotency-key': `"${key}"` };
+  return { kind: 'once', headers: all, hasChosenKey };
 }

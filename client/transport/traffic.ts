@@ -193,5 +193,5 @@ export function createBreaker(emit: EventHandler) {
     emit({ type: 'circuit', state: 'open', openMs });
   }
 
-  return { waitMs, count };
+  return { waitMs, count, isOpen: () => timesOpened > 0 };
 }

@@ -13,7 +13,7 @@ export interface GroupRequest extends MemberCall {
   readonly deadline: Deadline;
   /** A write that takes effect once, however often it is sent (src/kv/commands/once.ts). */
   readonly repeatable?: boolean;
-  /** NotCapable from the leader is final. A leader of 0.12.0 returns it if it cannot adopt rules 20. */
+  /** NotCapable from the leader is final. It returns that if it cannot adopt the rules that the request needs. */
   readonly mayFallBack?: boolean | undefined;
   /**
    * The member that a read tries before the leader. A number selects that member only. The default

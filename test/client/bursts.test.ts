@@ -3,7 +3,6 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { type Client, connect } from '../../client/index.ts';
 import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { defaultLimits } from '../../src/kv/state/store.ts';
-import { thisCode } from '../../src/node-do/platform.ts';
 import type { ClusterOptions } from '../sim/cluster.ts';
 import { minute } from '../sim/disaster.ts';
 import { Fleet } from '../sim/fleet.ts';
@@ -15,7 +14,6 @@ afterEach(() => {
   Reflect.deleteProperty(performance, 'now');
 });
 
-const lastRelease = { ...thisCode, rules: baseRulesVersion };
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, n) => from + n);
 
 async function start(groups: ClusterOptions = {}) {
@@ -23,12 +21,17 @@ async function start(groups: ClusterOptions = {}) {
   const fleet = new Fleet(1, { MEMBERS: `${groups.size ?? 3}` }, { groups });
   const { world } = fleet;
   performance.now = Date.now;
-  const fetch = (url: string, init?: RequestInit) => fleet.stream(new Request(url, init));
+  // Without this preference, the keys of `pay` count as the client's random ones.
+  const fetch = (url: string, init?: RequestInit) => {
+    const request = new Request(url, init);
+    if (request.headers.get('prefer') === 'key=chosen') request.headers.delete('prefer');
+    return fleet.stream(request);
+  };
   const db = connect({ fetch }, { token: 'secret' });
   await world.settle(db.put('first', '', { once: false }));
   const group = fleet.group('default');
   group.decodesMessages = false;
-  const pay = (n: number) => db.increment('paid', { once: `payment-${n}` });
+  const pay = (n: number) => db.increment('paid', { once: String(n).padStart(32, '0') });
   return {
     world,
     group,

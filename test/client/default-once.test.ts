@@ -151,14 +151,17 @@ const adapters: Record<string, (db: Client, prefix: string) => Promise<unknown>>
   },
 };
 
+const puts: Record<string, number> = { kvNamespace: 2, unstorage: 3, rateLimiter: 1 };
+
 test.each(Object.keys(adapters).flatMap((name) => ['', 'p/'].map((prefix) => [name, prefix])))(
-  '%s with the prefix %j works as on any client, and keeps its own choice of once',
+  '%s with the prefix %j works as on any client, and only its puts follow `once`',
   async (name, prefix) => {
     const warn = vi.spyOn(console, 'warn');
     const outcomes = [];
     for (const { db, keys } of [recorded({ once: false }), recorded()])
       outcomes.push([await adapters[name]?.(db, prefix), keys.filter(Boolean).length]);
-    expect(outcomes[1]).toEqual(outcomes[0]);
+    const [result, keys] = outcomes[0] ?? [];
+    expect(outcomes[1]).toEqual([result, Number(keys) + (puts[name] ?? 0)]);
     expect(warn).not.toHaveBeenCalled();
     warn.mockRestore();
   },

@@ -516,10 +516,13 @@ test('a guarded get has a typed result, and does not return an expired key', asy
   expect(await ann.get('s')).toMatchObject({ allowed: true, result: null });
 });
 
-test('an outage gives a guarded operation no result, and no second attempt', async () => {
+test('an outage gives a guarded operation no result, and without a key no second attempt', async () => {
   const fetch = vi.fn(async () => new Response('', { status: 504 }));
   const guard = (onOutage: 'admit' | 'refuse') =>
-    rateLimiter(connect({ fetch }), { limits: { a: fixedWindow(rate) }, onOutage }).guard('ann');
+    rateLimiter(connect({ fetch }, { once: false }), {
+      limits: { a: fixedWindow(rate) },
+      onOutage,
+    }).guard('ann');
   await expect(guard('admit').get('s')).rejects.toThrow('504');
   await expect(guard('refuse').put('s', 'x')).rejects.toMatchObject({ outcome: 'unknown' });
   expect(await guard('refuse').get('s')).toMatchObject({ allowed: false, error: { status: 504 } });

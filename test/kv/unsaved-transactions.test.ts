@@ -1,11 +1,11 @@
 // @module-tag long
-/** A member that leaves transactions unsaved, and is interrupted anywhere, agrees with one that saves every entry under rules 18. */
+/** A member that leaves transactions unsaved, and is interrupted anywhere, agrees with one that saves every entry. */
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
 import { hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
-import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
+import { commitRulesVersion, currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
@@ -53,7 +53,13 @@ function commandOf(random: Random, drawn: Op, { machine }: Machine, time: number
   const op = roll < 0.4 ? guardedWrite(random) : drawn;
   if (random.next() < 0.5) return encodeCommand(op);
   const keyHash = new Uint8Array(16).fill(random.integer(0, 20));
-  const value = { keyHash, requestHash: keyHash, timeMs, command: { op } };
+  const value = {
+    keyHash,
+    requestHash: keyHash,
+    timeMs,
+    command: { op },
+    isChosen: random.next() < 0.3,
+  };
   return encodeCommand({ case: 'once', value });
 }
 
@@ -129,35 +135,45 @@ const stateOf = (target: Machine) => ({
   keys: leasesOf(target).map((id) => target.leaseKeys(id)),
 });
 
-test('refused writes, restarts, compactions and snapshots change no result', async () => {
-  for (let seed = testSeed; seed < testSeed + scaled(2); seed += 1) {
-    const random = new Random(seed);
-    const ops = await fc.sample(anyOp, { seed, numRuns: 400 });
-    const [eager, member] = [new Machine(rules), new Member(random)];
-    const log: Uint8Array[] = [];
-    if (seed % 2 === 0) member.rewriteAsRows();
-    for (let timeMs = start; ops.length > 0;) {
-      timeMs += random.next() < 0.02 ? onceKeptMs : random.pick([0, 500, onceRepeatedMs / 2]);
-      const commands = ops
-        .splice(0, random.pick([1, 1, 3]))
-        .map((op) => commandOf(random, op, eager, timeMs));
-      const origin = { timeMs, isByOperator: () => false };
-      const results = eager.applyEntry(encodeBatch(commands, 18, origin));
-      log.push(encodeBatch(commands, ops.length > 300 ? 18 : baseRulesVersion, origin));
-      expect(member.follow(log), `seed ${seed}`).toEqual(results);
-      if (random.next() < 0.2) expect(stateOf(member), `seed ${seed}`).toEqual(stateOf(eager));
-      if (random.next() > 0.02) continue;
-      // The member installs a snapshot while it has unsaved entries.
-      log.push(encodeBatch([], 18));
-      eager.applyEntry(encodeBatch([], 18));
-      eager.machine.openSnapshot('in');
-      clearAll(member);
-      new Transfer(eager, member, 'in').run();
-      eager.machine.closeSnapshot();
+// Rules 18 write a row for each response, and give the same results as rules 20, which pack them.
+test.for([
+  [18, commitRulesVersion],
+  [currentRulesVersion, currentRulesVersion],
+])(
+  'refused writes, restarts, compactions and snapshots change no result under rules %i and %i',
+  { timeout: 250_000 },
+  async ([eagerRules, memberRules]) => {
+    for (let seed = testSeed; seed < testSeed + scaled(2); seed += 1) {
+      const random = new Random(seed);
+      const ops = await fc.sample(anyOp, { seed, numRuns: 400 });
+      const [eager, member] = [new Machine(rules), new Member(random)];
+      const log: Uint8Array[] = [];
+      if (seed % 2 === 0) member.rewriteAsRows();
+      for (let timeMs = start; ops.length > 0;) {
+        timeMs += random.next() < 0.02 ? onceKeptMs : random.pick([0, 500, onceRepeatedMs / 2]);
+        const commands = ops
+          .splice(0, random.pick([1, 1, 3]))
+          .map((op) => commandOf(random, op, eager, timeMs));
+        const origin = { timeMs, isByOperator: () => false };
+        const results = eager.applyEntry(
+          encodeBatch(commands, ops.length > 300 ? 18 : eagerRules, origin),
+        );
+        log.push(encodeBatch(commands, ops.length > 300 ? 18 : memberRules, origin));
+        expect(member.follow(log), `seed ${seed}`).toEqual(results);
+        if (random.next() < 0.2) expect(stateOf(member), `seed ${seed}`).toEqual(stateOf(eager));
+        if (random.next() > 0.02) continue;
+        // The member installs a snapshot while it has unsaved entries.
+        log.push(encodeBatch([], 18));
+        eager.applyEntry(encodeBatch([], 18));
+        eager.machine.openSnapshot('in');
+        clearAll(member);
+        new Transfer(eager, member, 'in').run();
+        eager.machine.closeSnapshot();
+      }
+      const copy = new Machine(rules);
+      member.machine.openSnapshot('out');
+      new Transfer(member, copy, 'out').run();
+      expect(stateOf(copy), `seed ${seed}`).toEqual(stateOf(eager));
     }
-    const copy = new Machine(rules);
-    member.machine.openSnapshot('out');
-    new Transfer(member, copy, 'out').run();
-    expect(stateOf(copy), `seed ${seed}`).toEqual(stateOf(eager));
-  }
-}, 250_000);
+  },
+);

@@ -29,7 +29,7 @@ import { expireAccessed } from './expiry.ts';
 import { fastPathCommandOf } from './fast-path.ts';
 import type { CommandResult } from './result.ts';
 import { applyRun, type PermittedCommand, readAhead } from './run.ts';
-import { applyPermitted, lookUp, rulesOf } from './table.ts';
+import { applyPermitted, auditEventOf, lookUp, rulesOf } from './table.ts';
 import { type EntryBudget, visitLimitError } from './write.ts';
 
 /**
@@ -143,7 +143,7 @@ function* applyCommand(
   if (hasOldRules) entry.visitsBefore = entry.visitsLeft;
   if (sender === 'operator' && caller?.kind !== 'operator') return failure('PermissionDenied');
   const event =
-    store.progress.rulesVersion >= auditRulesVersion ? spec.auditEvent?.(request) : null;
+    store.progress.rulesVersion >= auditRulesVersion ? auditEventOf(store, command) : null;
   const audit = event && auditEntryOf(store, outer, command, caller, event);
   const mayExpire = store.fixed.hasDue(store.fixed.entryTime) && !store.settings.writeRefusal;
   const overdue = mayExpire ? expireAccessed(store, spec.needs(request), entry) : 'none';

@@ -41,6 +41,16 @@ const objectBytes = 600;
 /** Building the filter takes about as long as this many scans of the index. */
 const scansMax = 16;
 
+/**
+ * A row of kv_record with this kind notes that a chosen key was stored under rules that cannot tell it from others.
+ * It is not part of the replicated state, because listings of the records begin after kind -1.
+ */
+const noteKind = -3;
+const insertNote = perSet(
+  ({ record }) => `INSERT OR IGNORE INTO ${record} VALUES (${noteKind}, '', 0, x'', NULL)`,
+);
+const selectNote = perSet(({ record }) => `SELECT 1 FROM ${record} WHERE kind = ${noteKind}`);
+
 // Without the `+`, SQLite compiles the statement again at each call.
 const selectByKey = perSet(
   ({ once }) => `
@@ -75,8 +85,10 @@ export class Responses {
   private filter: ResponseFilter | null = null;
   /** The scans of the index since the last filter was dropped. */
   private scans = 0;
-  /** The times of some records from `first` on, so that not every command reads the oldest row. */
-  private oldest = { first: 0, times: [] as number[] };
+  /** Some consecutive records, so that not every command reads the oldest row. */
+  private front: readonly OnceRecord[] = [];
+  private back: OnceRecord | null = null;
+  private note: 'unread' | 'absent' | 'unsaved' | 'saved' = 'unread';
 
   constructor(sql: SetSql, progress: Progress, snapshots: OpenSnapshots, limits: PackedLimits) {
     this.sql = sql;
@@ -89,15 +101,32 @@ export class Responses {
     return this.progress.onceLast - this.progress.onceFirst + 1;
   }
 
-  /** The time of the next record to be evicted. The queue must not be empty. */
-  get oldestTime(): number {
+  /** The next record to be evicted. The queue must not be empty. */
+  get oldest(): OnceRecord {
     const { onceFirst } = this.progress;
-    if (onceFirst >= this.oldest.first + this.oldest.times.length)
-      this.oldest = {
-        first: onceFirst,
-        times: this.recordsFrom(onceFirst).map(({ time }) => time),
-      };
-    return this.oldest.times[onceFirst - this.oldest.first] as number;
+    const cached = this.front[onceFirst - (this.front[0]?.seq ?? 0)];
+    if (cached) return cached;
+    const records = this.recordsFrom(onceFirst);
+    this.front = records;
+    return records[0];
+  }
+
+  /** The queue must not be empty. */
+  get newest(): OnceRecord {
+    const { onceLast } = this.progress;
+    if (this.back?.seq !== onceLast)
+      this.back = this.unsaved.at(-1) ?? this.recordsFrom(onceLast)[0];
+    return this.back;
+  }
+
+  /** Whether this member has applied a command with a chosen key, under rules that could displace its response. */
+  get hasNotedChosenKey(): boolean {
+    if (this.note === 'unread') this.note = this.sql.first(selectNote) ? 'saved' : 'absent';
+    return this.note !== 'absent';
+  }
+
+  noteChosenKey(): void {
+    if (this.note !== 'saved') this.note = 'unsaved';
   }
 
   /** Returns the newest record with this key, unless it was evicted. */
@@ -140,7 +169,12 @@ export class Responses {
 
   /** Must be called in the transaction that saves the progress. */
   save(): void {
+    if (this.note === 'unsaved') {
+      this.sql.runIdempotent(insertNote);
+      this.note = 'saved';
+    }
     if (this.unsaved.length === 0) return;
+    this.back = this.newest;
     const before = this.index();
     const index = extendIndex(before, this.progress.onceFirst, this.unsaved);
     appendRecords(this.sql, index, this.unsaved, this.limits.historyRowBytesMax);
@@ -181,13 +215,18 @@ export class Responses {
   }
 
   onSnapshotInstalled(): void {
-    this.oldest = { first: 0, times: [] };
+    this.front = [];
+    this.back = null;
+    // The snapshot has replaced the table with the note.
+    this.note = this.note === 'saved' || this.note === 'unsaved' ? 'unsaved' : 'unread';
     this.dropFilter();
     this.reset(null);
   }
 
   shrink(): number {
     this.cachedIndex = null;
+    this.front = [];
+    this.back = null;
     this.dropFilter();
     return this.memoryBytes;
   }

@@ -1,15 +1,19 @@
 /**
  * Shortens the queue of stored responses after a burst. Later idempotent writes would do that too, but a tenant may
  * get none, and would then keep tens of megabytes, and load their index whenever it wakes.
+ *
+ * Before the queue reaches its limit, this also adopts the rules that keep the responses to chosen keys.
  */
 import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import { onceRepeatedMs } from '../../common/protocol/limits.ts';
+import { chosenKeyRulesVersion } from '../../kv/common/rules-versions.ts';
 import { encodeCommand } from '../commands.ts';
 import type { Component } from '../component.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 
 const stepTimeoutMs = 10_000;
+const adoptionPauseMs = 1_000;
 
 /** Resolves to null if a majority agrees with this member's clock. */
 interface ClockCheck {
@@ -21,6 +25,8 @@ export class ResponseTrimmer implements Component {
   isBusy = false;
   /** The wall time of the leader's next attempt. A new instance tries at once, so this need not be stored. */
   checkAt: number | null = null;
+  /** While a member lacks the rules for chosen keys, the leader tries again at this time. */
+  private adoptAt = 0;
   private readonly platform: Platform;
   private readonly member: LocalMember;
   private readonly clockCheck: ClockCheck;
@@ -32,6 +38,7 @@ export class ResponseTrimmer implements Component {
   }
 
   afterTurn(): void {
+    if (this.member.machine.responses.mayDisplaceChosen) this.protectChosen();
     if (!this.hasWork) {
       this.checkAt = null;
       return;
@@ -48,6 +55,14 @@ export class ResponseTrimmer implements Component {
         this.isBusy = false;
         this.member.runEmptyTurn();
       });
+  }
+
+  private protectChosen(): void {
+    const { member, platform } = this;
+    if (member.core.role !== 'leader' || platform.now() < this.adoptAt) return;
+    this.adoptAt = platform.now() + adoptionPauseMs;
+    // A turn must not start another.
+    void Promise.resolve().then(() => member.mayWriteRules(chosenKeyRulesVersion, this.adoptAt));
   }
 
   private get hasWork(): boolean {

@@ -10,7 +10,6 @@ import {
 } from '../../../client/index.ts';
 import { type LeaderView, plan } from '../../../client/transaction/plan.ts';
 import { baseRulesVersion } from '../../../src/kv/common/rules-versions.ts';
-import { thisCode } from '../../../src/node-do/platform.ts';
 import { txnSchema } from '../../../src/router/rest/keys/txn-schema.ts';
 import { all } from '../transaction/virtual.ts';
 import {

@@ -1,5 +1,5 @@
 // @module-tag long
-/** A tenant that has adopted rules 21, across a rollback to the last release and the next upgrade. */
+/** A tenant that has adopted rules 22, across a rollback to the last release and the next upgrade. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { connect } from '../../../client/index.ts';
@@ -35,7 +35,9 @@ it('the last release keeps the data and calls of a tenant that it cannot serve',
     await db.put('before', 1);
     await other.put('before', 1);
     expect((await fetch(`${server.url}/schedule`)).status).toBe(200);
-    await db.put('after', 2);
+    const { revision } = await db.put('after', 2);
+    // A revert adopts rules 22.
+    await db.revert({ key: 'after', at: revision });
 
     stage = rolledBack;
     await server.restart();

@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { connect } from '../../../client/index.ts';
 import type { MemberStatus } from '../../../src/common/protocol/member.ts';
+import { baseRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { mixedWorker, type Stage } from '../../support/mixed-worker.ts';
 import { type Server, withServer } from '../../support/server.ts';
 
@@ -34,7 +35,7 @@ it("the manual's procedure sells out in a rush, each call has its author, and no
     expect(results.filter(Number).sort((a, b) => Number(a) - Number(b))).toEqual(numbers(100));
     expect(results.filter((result) => result === 'Sold out')).toHaveLength(50);
     expect([await rulesOf(server), server.log()]).toEqual([
-      20,
+      baseRulesVersion,
       expect.not.stringContaining('ran in its caller'),
     ]);
     for await (const { who, events } of db.changes({ prefix: 'orders/' }))

@@ -84,7 +84,7 @@ export async function collectBytes(Deployment: typeof Fleet) {
     await world.pass(10_000 - (world.now % 10_000));
     const headers = {
       authorization: 'Bearer secret',
-      ...(isOnce && { 'idempotency-key': `request-${count}` }),
+      ...(isOnce && { 'idempotency-key': String(count).padStart(32, '0') }),
     };
     const text = typeof body === 'object' ? JSON.stringify(body) : body;
     const response = await world.settle(fleet.fetch(path, { method, headers, body: text ?? null }));

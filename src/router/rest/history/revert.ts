@@ -2,8 +2,8 @@
  * POST /v1/revert: restores the keys of a range to an earlier state. A request that specifies no
  * keys is rejected, and so is an empty `prefix` or `start`.
  *
- * The router never retries an unknown outcome, but a client may, because reverted keys need no
- * change. With `unchanged_since`, a retry cannot undo what others have written in between.
+ * A second copy of a revert would undo what others have written in between, so it takes an
+ * Idempotency-Key. Only the response to a revert that took effect is stored.
  *
  * A revert could lose keys during a move from Workers KV. common/keys/kv-move.ts defines a move's
  * markers and its end key.
@@ -11,7 +11,7 @@
 import * as v from 'valibot';
 import { type Revert, type Reverted, RevertedSchema } from '../../../common/gen/history_pb.js';
 import { keyAfter } from '../../../common/util/bytes.ts';
-import { prepareRead, prepareWrite } from '../../../group/prepare.ts';
+import { type IdempotencyMark, prepareRead, prepareWrite } from '../../../group/prepare.ts';
 import {
   type Call,
   type GroupResponse,
@@ -20,7 +20,7 @@ import {
   sendRequest,
 } from '../../routing/call.ts';
 import { requirePointInTime } from '../../routing/point-in-time.ts';
-import { Refusal } from '../../routing/problems.ts';
+import { isRefusal, Refusal } from '../../routing/problems.ts';
 import { requestObject } from '../../routing/request-object.ts';
 import { refuseEmptyBounds } from '../keys/interval.ts';
 import { keyText } from '../keys/item.ts';
@@ -45,25 +45,50 @@ export const revertBody = requestObject({
   force: v.optional(v.boolean(), false),
 });
 
-type Fields = Pick<Revert, 'key' | 'revision' | 'unchangedSince'> & { rangeEnd?: Uint8Array };
+type Body = v.InferOutput<typeof revertBody>;
+
+interface Fields extends Pick<Revert, 'key' | 'revision' | 'unchangedSince'> {
+  readonly rangeEnd?: Uint8Array;
+  readonly once: IdempotencyMark | null;
+}
 
 const attemptsMax = 5;
 const override = 'to accept that, set force (`quorate revert --force`)';
 
+/** The refusals that the router decides before it sends the command. */
+const checks = ['compacted', 'time-unknown', 'move-unfinished'] as const;
+/** No tenant reaches this revision, so a revert to it can only return a stored response. */
+const unreachable = BigInt(Number.MAX_SAFE_INTEGER);
+
 export async function revert(
   call: Call,
-  body: v.InferOutput<typeof revertBody>,
+  body: Body,
+  once: IdempotencyMark | null,
 ): Promise<Response> {
   const at = requirePointInTime(body.at);
   if (!body.dry_run) refuseEmptyBounds(boundsIn(body));
-  const keys = keysOf(body);
-  const target = await sourceRevisionOf(call, at);
-  const value = {
-    ...keys,
-    revision: BigInt(target ?? 0),
-    unchangedSince: BigInt(body.unchanged_since ?? 0),
-  };
-  const { data, warning } = await sendChecked(call, value, body);
+  const fields = { ...keysOf(body), unchangedSince: BigInt(body.unchanged_since ?? 0), once };
+  try {
+    const target = await sourceRevisionOf(call, at);
+    const value = { ...fields, revision: BigInt(target ?? 0) };
+    const { data, warning } = await sendChecked(call, value, body);
+    return responseOf(data, body, target, warning);
+  } catch (error) {
+    if (!once || body.dry_run || !checks.some((code) => isRefusal(error, code))) throw error;
+    // An earlier copy may have passed the check that has refused this one.
+    const value = { ...fields, revision: unreachable };
+    const stored = await send({ ...call, isFollowUp: true }, value, false).catch(() => null);
+    if (!stored) throw error;
+    return responseOf(stored, body, null, undefined);
+  }
+}
+
+function responseOf(
+  data: GroupResponse<Reverted>,
+  body: Body,
+  target: number | null,
+  warning: string | undefined,
+): Response {
   const { message, headers } = data;
   const preview = body.dry_run ? { dry_run: true, keys: keysIn(message) } : {};
   return json(
@@ -71,7 +96,7 @@ export async function revert(
       restored: safeNumber(message.restored),
       deleted: safeNumber(message.deleted),
       leased: safeNumber(message.leased),
-      reverted_to: target,
+      reverted_to: safeNumber(message.revertedTo) || target,
       revision: data.revision,
       warning,
       ...preview,
@@ -80,19 +105,24 @@ export async function revert(
   );
 }
 
-function send(call: Call, value: Fields, isDryRun: boolean) {
+async function send(call: Call, { once, ...value }: Fields, isDryRun: boolean) {
   const prepared = isDryRun
     ? prepareRead({ case: 'lookAtRevert', value })
-    : prepareWrite({ case: 'revert', value });
-  return sendRequest(call, prepared, RevertedSchema);
+    : prepareWrite({ case: 'revert', value }, undefined, once);
+  try {
+    return await sendRequest(call, prepared, RevertedSchema);
+  } catch (error) {
+    if (!once || !(error instanceof Refusal) || error.storeError !== 'NotCapable') throw error;
+    // The client recognizes this refusal by the header's name, as it does that of a server of 0.13.0.
+    throw new Refusal(
+      'bad-request',
+      "this tenant's first revert with the idempotency-key header needs every member to be reachable and to run a version after 0.13.0; try again then, or send the revert without the header, and with unchanged_since",
+    );
+  }
 }
 
 /** Sends a revert, unless it would harm a move from Workers KV. A dry run only warns of that. */
-async function sendChecked(
-  counted: Call,
-  value: Fields,
-  { dry_run, force }: v.InferOutput<typeof revertBody>,
-) {
+async function sendChecked(counted: Call, value: Fields, { dry_run, force }: Body) {
   if (force) return { data: await send(counted, value, dry_run), warning: undefined };
   const call = { ...counted, isFollowUp: true };
   const range = { key: value.key, rangeEnd: value.rangeEnd ?? keyAfter(value.key) };

@@ -16,6 +16,8 @@ import { Refusal } from '../../routing/problems.ts';
 const hashBytes = 16;
 /** The key may be quoted, as in the draft, or unquoted, as many clients send it. */
 const keyPattern = /^(?:"([ !#-[\]-~]{1,255})"|([!#-[\]-~]{1,255}))$/;
+/** The client's own keys, which it needs only while it retries. */
+const randomKeyPattern = /^[\da-f]{32}$/;
 const ageSecondsMax = 1e9;
 const encoder = new TextEncoder();
 
@@ -46,6 +48,7 @@ export async function idempotencyMarkOf(
     keyHash: await hashOf(encoder.encode(`idempotency ${key}${user === '' ? '' : `\n${user}`}`)),
     requestHash: await hashOf(encoder.encode(`${requestSignature(request, site)}\n`), bytes),
     timeMs: dateMs(),
+    isChosen: !randomKeyPattern.test(key) || preferenceOf(request, 'key', /^chosen/) !== undefined,
   };
 }
 
