@@ -8,8 +8,6 @@ import { cacheOwnerOf, setRecent } from '../internal.ts';
 import type { Calls } from '../transport/calls.ts';
 
 const askEveryMs = 1_000;
-/** More concurrent requests for one subject count as a flood. */
-const inFlightMax = 8;
 /** Visitors may choose their IDs, so a bounded number of entries is not enough. */
 const nameLengthMax = 2_000;
 
@@ -24,7 +22,7 @@ interface Entry<T> {
 
 /** It holds no promises, because a Worker's I/O ends with the request that began it. */
 const entries = new Map<string, Entry<unknown>>();
-/** The requests of `unlessFlooded` that are in flight, by subject. */
+/** The requests of `track` that are in flight, by subject. */
 const inFlight = new Map<string, number>();
 const ownerIds = new WeakMap<object, number>();
 let owners = 0;
@@ -76,14 +74,17 @@ export function refusalOf<T>(db: Client, subject: unknown, options: CallOptions 
         () => {},
       );
     },
-    /** Calls `send`, or returns null if the subject's last request was refused, or too many are in flight. */
-    unlessFlooded<R>(send: () => Promise<R>): Promise<R> | null {
-      const count = () => inFlight.get(name) ?? 0;
-      if (last || count() >= inFlightMax || text.length > nameLengthMax) return null;
-      setRecent(inFlight, name, count() + 1);
-      return send().finally(() =>
-        count() > 1 ? inFlight.set(name, count() - 1) : inFlight.delete(name),
-      );
+    inFlight: () => inFlight.get(name) ?? 0,
+    /** Counts the request as in flight until it has ended. */
+    async track<R>(send: () => Promise<R>): Promise<R> {
+      if (text.length > nameLengthMax) return send();
+      setRecent(inFlight, name, this.inFlight() + 1);
+      try {
+        return await send();
+      } finally {
+        if (this.inFlight() > 1) inFlight.set(name, this.inFlight() - 1);
+        else inFlight.delete(name);
+      }
     },
     forget: () => void entries.delete(name),
   };

@@ -12,6 +12,7 @@ import {
   refuseEmptyBounds,
   refuseLostBound,
 } from '../transport/query.ts';
+import type { ApiRequest } from '../transport/request.ts';
 import { historyReplaced, SameTenant } from '../transport/same-tenant.ts';
 import { tenantIdOf } from '../transport/session.ts';
 import { dateOf } from '../util/time.ts';
@@ -158,10 +159,10 @@ export interface WireReverted extends Omit<Reverted, 'keys'> {
  */
 export async function sendRevert<T>(
   once: boolean | string,
-  send: (headers: Readonly<Record<string, string>>) => Promise<T>,
+  send: (key: Pick<ApiRequest, 'headers' | 'hasChosenKey'>) => Promise<T>,
 ): Promise<T> {
   try {
-    return await send(asWrite(once).headers ?? {});
+    return await send(asWrite(once));
   } catch (error) {
     const isKeyRefused = isCode(error, 'bad-request') && error.message.includes('idempotency-key');
     if (once !== true || !isKeyRefused) throw error;
@@ -205,7 +206,7 @@ export async function revert(calls: Calls, request: Range & RevertOptions): Prom
   } as const;
   const { restored, deleted, leased, revision, keys, warning } = await sendRevert(
     !dryRun && once,
-    (headers) => calls.json<WireReverted>({ ...sent, headers }),
+    (key) => calls.json<WireReverted>({ ...key, ...sent }),
   );
   const named = keys?.map(({ type, key, key_encoding }) => ({
     type,

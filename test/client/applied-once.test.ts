@@ -4,8 +4,10 @@ import { kvNamespace } from '../../client/entries/kv.ts';
 import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
 import { quorateDriver } from '../../client/entries/unstorage.ts';
 import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
+import { systemTenant } from '../../src/common/protocol/member.ts';
 import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { defaultLimits } from '../../src/kv/state/store.ts';
+import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import type { ClusterOptions } from '../sim/cluster.ts';
 import { minute } from '../sim/disaster.ts';
@@ -34,6 +36,7 @@ async function start(groups: ClusterOptions = {}) {
   const group = fleet.group('default');
   return {
     world,
+    fleet,
     group,
     db,
     send,
@@ -107,6 +110,29 @@ describe('a revert', () => {
     await world.settle(db.revert({ ...request, once: false }));
     await world.settle(db.put('later', ''));
     expect(rules()).toBe(baseRulesVersion);
+  });
+
+  test('adopts no rules while a member that was rolled back is down', async () => {
+    let code = thisCode;
+    const codeOf = (slot: number) => (slot === 3 ? code : thisCode);
+    const { world, group, db, request, orders, rules } = await damaged({ codeOf });
+    // The birth record says that this member supports rules 22.
+    code = lastRelease;
+    group.stopAll();
+    group.refuse = ({ to }) => to === 3;
+    await world.settle(db.revert(request));
+    expect([await orders(), rules()]).toEqual([['good'], baseRulesVersion]);
+  });
+
+  test('cannot make the registry adopt rules 22', async () => {
+    const { world, fleet } = await start();
+    const registry = fleet.group(systemTenant);
+    const hash = new Uint8Array(16);
+    const command = { op: { case: 'revert', value: { key: hash, revision: 1n } } } as const;
+    const once = { keyHash: hash, requestHash: hash, command };
+    const value = encodeCommand({ case: 'once', value: once });
+    const reply = await world.settle(registry.request(1, { case: 'command', value }));
+    expect(reply.outcome).toMatchObject({ case: 'failure', value: { error: 'NotCapable' } });
   });
 
   test.each([1, 3])('works while member %i runs the last release', async (old) => {

@@ -151,7 +151,8 @@ const adapters: Record<string, (db: Client, prefix: string) => Promise<unknown>>
   },
 };
 
-const puts: Record<string, number> = { kvNamespace: 2, unstorage: 3, rateLimiter: 1 };
+// The limiter's guarded put compares keys, so it has an idempotency key on both clients.
+const puts: Record<string, number> = { kvNamespace: 2, unstorage: 3 };
 
 test.each(Object.keys(adapters).flatMap((name) => ['', 'p/'].map((prefix) => [name, prefix])))(
   '%s with the prefix %j works as on any client, and only its puts follow `once`',

@@ -61,7 +61,7 @@ it('keeps the released decisions', () => {
     commit: rules 20, client, needs [write keys], 258 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
     schedule: rules 21, client, needs [root,write keys], 515 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
     runs: rules 21, leader, needs [root], 0 bytes, refused if [CORRUPT]
-    revert: rules 13, client, needs [write keys,read keys], 256 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], audits revert
+    revert: rules 13, client, needs [write keys,read keys], 256 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent, audits revert
     compact: rules 1, client, needs [root], 0 bytes, refused if [migrating,CORRUPT]
     bump: rules 6, leader, needs [root], 0 bytes, refused if []
     grant: rules 2, client, needs [change], 64 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
