@@ -70,6 +70,8 @@ export class EmulatedObject {
       sync: () => new Promise<void>((resolve) => this.afterWork(0, resolve)),
       setAlarm: async (at: number) => this.setAlarm(at),
       deleteAlarm: async () => this.setAlarm(null),
+      // Only a task object calls this, which stores nothing else.
+      deleteAll: async () => this.setAlarm(null),
     };
     this.state = {
       id: { name },

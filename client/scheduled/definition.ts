@@ -4,7 +4,7 @@ import { readOptions } from '../read-options.ts';
 import type { Rules } from '../rules.ts';
 import * as rule from '../rules.ts';
 import { msOf } from '../util/time.ts';
-import type { RetryOptions } from './types.ts';
+import type { RetryOptions, TaskOptions } from './types.ts';
 
 export interface Definition {
   readonly name: string;
@@ -12,6 +12,8 @@ export interface Definition {
   readonly attempts: number;
   readonly timeoutMs: number;
   readonly onFailure: Definition | undefined;
+  /** Only a task has this option. */
+  readonly concurrency: number | undefined;
 }
 
 /** Another copy of this library finds the definition under the same key. */
@@ -19,6 +21,8 @@ export const definitionKey = Symbol.for('quorate.procedure');
 
 const timeoutMsMin = 1_000;
 const timeoutMsMax = 300_000;
+
+const concurrencyMax = 128;
 
 const retryRules = {
   attempts: {
@@ -32,6 +36,14 @@ const retryRules = {
   }),
 } satisfies Rules<RetryOptions<never>>;
 
+const taskRules = {
+  ...retryRules,
+  concurrency: {
+    isValid: (value) => retryRules.attempts.isValid(value) && Number(value) <= concurrencyMax,
+    advice: () => `pass an integer from 1 to ${concurrencyMax}`,
+  },
+} satisfies Rules<TaskOptions<never>>;
+
 const definitionIn = (value: unknown): Definition | undefined => Object(value)[definitionKey];
 
 /** Checks the arguments of `procedure()` or `task()`. */
@@ -39,17 +51,22 @@ export function define<Input>(
   kind: 'procedure' | 'task',
   name: string,
   work: unknown,
-  options: RetryOptions<Input> | undefined,
+  options: TaskOptions<Input> | undefined,
 ): Definition {
   if (typeof name !== 'string' || !/^[\w./-]{1,64}$/.test(name) || typeof work !== 'function')
     throw invalid(
       `${kind}() needs a name of up to 64 letters, digits or the characters _ . / -, and a function`,
     );
-  const { attempts = 9, timeout = '30s', onFailure } = readOptions(kind, options ?? {}, retryRules);
+  const isTask = kind === 'task';
+  const given = options ?? {};
+  const checked: TaskOptions<Input> = isTask
+    ? readOptions(kind, given, taskRules)
+    : readOptions<RetryOptions<Input>>(kind, given, retryRules);
+  const { attempts = 9, timeout = '30s', onFailure, concurrency } = checked;
   const timeoutMs = Math.ceil(msOf(timeout));
   if (timeoutMs < timeoutMsMin || timeoutMs > timeoutMsMax)
     throw invalid(`${kind}() needs a "timeout" from 1s to 5m; start a Workflow for longer work`);
-  return { name, isTask: kind === 'task', attempts, timeoutMs, onFailure: definitionIn(onFailure) };
+  return { name, isTask, attempts, timeoutMs, concurrency, onFailure: definitionIn(onFailure) };
 }
 
 export function definitionOf(method: string, given: unknown): Definition {

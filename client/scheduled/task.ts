@@ -1,10 +1,10 @@
-/** A function with effects outside the tenant, which the leader runs when a scheduled call is due. */
+/** A function with effects outside the tenant, which a task object runs when a scheduled call is due. */
 import { Client } from '../client.ts';
 import { callsTo, type Service } from '../options.ts';
 import { fromJson, type OnlyJson, type Uninferred } from '../procedure/json.ts';
 import { Calls } from '../transport/calls.ts';
 import { define, definitionKey } from './definition.ts';
-import type { CallContext, RetryOptions, Schedulable } from './types.ts';
+import type { CallContext, Schedulable, TaskOptions } from './types.ts';
 
 declare global {
   namespace Cloudflare {
@@ -53,7 +53,7 @@ export class NonRetryableError extends Error {
 export function task<Input = undefined>(
   name: string,
   work: ((input: Input, context: TaskContext) => unknown) & Uninferred<OnlyJson<Input>>,
-  options?: RetryOptions<Input>,
+  options?: TaskOptions<Input>,
 ): Schedulable<Input> {
   const run = async (
     input: string,

@@ -46,6 +46,12 @@ export interface RetryOptions<Input> {
     ((db: { readonly transaction: never }, input: FailedCall<Input>) => Promise<unknown>);
 }
 
+/** How the scheduled calls of a task run. */
+export interface TaskOptions<Input> extends RetryOptions<Input> {
+  /** How many of the task's calls each tenant runs at once, from 1 to 128. Default: 3. */
+  readonly concurrency?: number;
+}
+
 /** When a call runs. Without `after`, `at` and `every`, it runs at once. */
 export type ScheduleOptions = {
   /** The call replaces any other with the same function and ID. Default: a random ID. */

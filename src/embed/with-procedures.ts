@@ -1,8 +1,11 @@
 /** A member that knows the application's procedures and tasks. */
+import type { TaskReport } from '../common/gen/tasks_pb.js';
 import { defaultTenant, isDefaultId, type TenantId } from '../common/protocol/member.ts';
 import type { Planner } from '../common/protocol/procedures.ts';
-import type { ListedFunction } from '../common/protocol/scheduled.ts';
+import type { Exchanged, ListedFunction } from '../common/protocol/scheduled.ts';
+import { ownEnv } from '../entrypoints/config.ts';
 import { RaftNode } from '../entrypoints/member.ts';
+import { exchangeTasks } from '../router/procedures/exchange.ts';
 import { Listing } from '../router/procedures/listing.ts';
 import { createStore } from './create-store.ts';
 
@@ -15,8 +18,12 @@ export function withProcedures(...functions: readonly object[]): typeof RaftNode
 
     protected override functionOf(name: string, id: TenantId): ListedFunction | undefined {
       const tenant = isDefaultId(id) ? defaultTenant : { id };
-      const open = (callDepth: number) => createStore(this.currentEnv(), tenant, {}, { callDepth });
+      const open = (callDepth: number) => createStore(this.env, tenant, {}, { callDepth });
       return listing.functionOf(name, { env: this.env, open });
+    }
+
+    protected override exchangeTasks(tenant: TenantId, report: TaskReport): Promise<Exchanged> {
+      return exchangeTasks(ownEnv(this.env), tenant, report);
     }
   };
 }

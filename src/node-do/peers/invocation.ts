@@ -18,7 +18,6 @@ import {
 } from '../../common/runtime/subrequests.ts';
 
 const callsMax: Readonly<Record<SubrequestKind, number>> = { internal: 500, external: 25 };
-const callsPerTask = 5;
 /** An object whose storage is read-only cannot set an alarm. */
 const waitMsMax = 10_000;
 
@@ -77,17 +76,6 @@ export class Invocation implements Subrequests {
     } finally {
       this.openCalls -= 1;
     }
-  }
-
-  /** Implements `Platform.admitTask`. A task's own subrequests cannot be counted, so it is assumed to make a few. */
-  async admitTask(): Promise<boolean> {
-    try {
-      while (!this.allows('external')) await this.next();
-    } catch {
-      return false;
-    }
-    this.calls.external += callsPerTask;
-    return true;
   }
 
   private allows(kind: SubrequestKind): boolean {

@@ -1,74 +1,94 @@
-/** Chooses the due calls that the leader starts next. */
-import { type Calls, type DueCall, entryOf, type FoundCall, nameOf } from '../../kv/state/calls.ts';
+/** Chooses the due calls that start next. */
+import {
+  type CallId,
+  type Calls,
+  type DueCall,
+  entryOf,
+  type FoundCall,
+  nameOf,
+} from '../../kv/state/calls.ts';
 
-/** A call that this instance is running. */
-export interface Running {
-  readonly function: string;
-  readonly isTask: boolean;
-  readonly interruptions: number;
+/** One function's queue, from the entry `head` on. */
+export interface Lane {
+  readonly head: DueCall;
+  /** How many of the function's calls may run at once. */
+  readonly concurrency: number;
 }
 
+export type Chosen = FoundCall & DueCall;
+
 export interface Choice {
-  readonly chosen: readonly (FoundCall & DueCall)[];
+  readonly chosen: readonly Chosen[];
   /** Entries that belong to no call. */
   readonly stray: readonly DueCall[];
 }
 
-/**
- * How many calls run at once, and how many of them may have one function. An object can wait for only six connections,
- * and Raft needs two (consensus rule 14).
- */
-const slots = {
-  task: { all: 4, perFunction: 3 },
-  procedure: { all: 40, perFunction: 32 },
-} as const;
-
-const slotsFor = ({ isTask }: Pick<Running, 'isTask'>) => (isTask ? slots.task : slots.procedure);
-
 /** The entries of a queue that are due or come next. Those that cannot start yet may precede those that can. */
-export function frontOf(calls: Calls, head: DueCall, now: number): readonly DueCall[] {
-  return head.dueMs > now ? [head] : calls.queue(head, 2 * slotsFor(head).all + 1);
+export function frontOf(calls: Calls, { head, concurrency }: Lane, now: number) {
+  return head.dueMs > now ? [head] : calls.queue(head, 2 * concurrency + 16);
 }
 
-/** The functions take turns, starting with the one that has the fewest runs. */
-export function choose(
-  calls: Calls,
-  heads: readonly DueCall[],
-  alreadyRunning: Iterable<Running>,
-  now: number,
-): Choice {
-  const running = [...alreadyRunning];
-  const [chosen, stray]: [Choice['chosen'][number][], DueCall[]] = [[], []];
-  const runsOf = (due: DueCall) => running.filter((run) => run.function === due.function).length;
-  const hasSlot = (due: DueCall) =>
-    runsOf(due) < slotsFor(due).perFunction &&
-    running.filter((run) => run.isTask === due.isTask).length < slotsFor(due).all;
-  const candidates = heads.filter(hasSlot).flatMap((head) =>
-    frontOf(calls, head, now)
-      .filter((due) => due.dueMs <= now && !calls.runs.has(nameOf(due)))
-      .map((due, place) => ({ due, turn: runsOf(head) + place })),
-  );
-  candidates.sort((a, b) => a.turn - b.turn || a.due.dueMs - b.due.dueMs);
-  for (const { due } of candidates) {
-    if (!hasSlot(due)) continue;
-    const found = calls.find(due);
-    if (!found || entryOf(due, found.call) !== due.entry) {
-      stray.push(due);
-      continue;
-    }
-    const run = { ...due, interruptions: found.call.progress.interruptions };
-    if (running.some((other) => mustWaitFor(run, other))) continue;
-    running.push(run);
-    chosen.push({ ...found, ...due });
+/** The entries of a queue that are due, and have no run. */
+export function waitingIn(calls: Calls, lane: Lane, now: number): DueCall[] {
+  const { runs } = calls;
+  return frontOf(calls, lane, now).filter((due) => due.dueMs <= now && !runs.has(nameOf(due)));
+}
+
+/** Shares a number of slots among either the procedures or the tasks. */
+export class Slots {
+  private readonly count: number;
+  /** The functions that have started a call. The latest one comes last. */
+  private readonly starters = new Set<string>();
+
+  constructor(count: number) {
+    this.count = count;
   }
-  return { chosen, stray };
+
+  /** The functions take turns. The one with the fewest runs goes first, and then the one that has waited longest. */
+  choose(calls: Calls, lanes: readonly Lane[], running: readonly CallId[], now: number): Choice {
+    const [chosen, stray]: [Chosen[], DueCall[]] = [[], []];
+    const runs = new Map<string, number>();
+    const runsOf = ({ head }: Lane) => runs.get(head.function) ?? 0;
+    for (const { function: name } of running) runs.set(name, (runs.get(name) ?? 0) + 1);
+    const hasSlot = (lane: Lane) =>
+      runsOf(lane) < lane.concurrency && running.length + chosen.length < this.count;
+    const candidates = lanes.filter(hasSlot).flatMap((lane) => {
+      const recency = [...this.starters].indexOf(lane.head.function);
+      const turn = runsOf(lane);
+      return waitingIn(calls, lane, now).map((due, n) => ({ due, lane, turn: turn + n, recency }));
+    });
+    candidates.sort(
+      (a, b) => a.turn - b.turn || a.recency - b.recency || a.due.dueMs - b.due.dueMs,
+    );
+    let hasSuspect: boolean | undefined;
+    for (const { due, lane } of candidates) {
+      if (!hasSlot(lane)) continue;
+      const found = calls.find(due);
+      if (!found || entryOf(due, found.call) !== due.entry) {
+        stray.push(due);
+        continue;
+      }
+      if (isSuspect(found)) {
+        hasSuspect ??= running.some((run) => isSuspect(calls.find(run)));
+        if (hasSuspect) continue;
+        hasSuspect = true;
+      }
+      runs.set(due.function, runsOf(lane) + 1);
+      chosen.push({ ...found, ...due });
+    }
+    return { chosen, stray };
+  }
+
+  recordStart({ function: name }: CallId): void {
+    this.starters.delete(name);
+    this.starters.add(name);
+  }
 }
 
 /**
- * Any of the calls that were interrupted may have crashed the leader. They run one at a time, so that the culprit
- * interrupts no other call twice. After its first interruption, a procedure still does not wait for a task.
+ * Any of the calls that were interrupted may have caused the crash. Suspects run one at a time, so that the culprit
+ * stops interrupting the others. A task first gets an object to itself, which is enough unless objects share an isolate.
  */
-function mustWaitFor(next: Running, other: Running): boolean {
-  if (next.interruptions === 0 || other.interruptions === 0) return false;
-  return next.isTask || !other.isTask || next.interruptions > 1;
+function isSuspect(found: FoundCall | null): boolean {
+  return found !== null && found.call.progress.interruptions > Number(found.call.isTask);
 }

@@ -3,7 +3,7 @@ import { sha256 } from '@noble/hashes/sha2.js';
 import { bytesToHex, utf8ToBytes } from '@noble/hashes/utils.js';
 import type { CallStep } from '../../common/gen/schedule_pb.js';
 import type { Call } from '../../kv/state/calls.ts';
-import type { Claim } from './retries.ts';
+import type { Claim } from './claims.ts';
 
 const keyBytes = 16;
 

@@ -16,9 +16,11 @@ import type { Component } from '../component.ts';
 import type { ClockCheck } from '../leases/clock-check.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
-import { frontOf } from './choice.ts';
+import { frontOf, type Lane } from './choice.ts';
 import { heldIn, isHeld } from './home.ts';
-import { CallRunner } from './runner.ts';
+import { CallRunner, procedureConcurrency } from './runner.ts';
+import { claimMarginMs } from './tasks/attempt.ts';
+import { TaskDispatcher } from './tasks/dispatcher.ts';
 
 const graceMs = 3_000;
 /** The time of a check is rounded, so that a stream of calls does not move the alarm for each. */
@@ -35,6 +37,7 @@ const noProblems: readonly CallProblem[] = [];
 export class ScheduledCalls implements Component {
   readonly writes = true;
   readonly runner: CallRunner;
+  readonly tasks: TaskDispatcher;
   private readonly platform: Platform;
   private readonly member: LocalMember;
   private hasHadTurn = false;
@@ -45,11 +48,12 @@ export class ScheduledCalls implements Component {
     this.platform = platform;
     this.member = member;
     this.runner = new CallRunner(platform, member, clockCheck);
+    this.tasks = new TaskDispatcher(platform, member, clockCheck, () => this.dueLanes(true));
     this.idleAt = platform.now();
   }
 
   get isBusy(): boolean {
-    return this.runner.isBusy;
+    return this.runner.isBusy || this.tasks.isBusy;
   }
 
   /** When the oldest call that may run is due, or infinity if there is none. */
@@ -89,11 +93,10 @@ export class ScheduledCalls implements Component {
     // The checks for an overdue call are rare, and must not replace those for a later call.
     const check = Math.min(...times.map((at) => nextCheck(Math.max(at, activeAt), now)));
     if (core.role !== 'leader') return check;
-    const next = this.heads.flatMap((head) => frontOf(machine.calls, head, now));
+    const next = this.heads.flatMap((head) => frontOf(machine.calls, this.laneOf(head), now));
     const exact = [...times, ...next.map(({ dueMs }) => dueMs), Math.min(...times) + overdueMs];
-    exact.push(...this.runner.slotsFreeAt);
     // Each commit moves the check, so steady writes would keep a waiting runner from its alarm forever.
-    const { waitingSinceMs } = this.runner;
+    const waitingSinceMs = Math.min(this.runner.waitingSinceMs, this.tasks.pool.waitingSinceMs);
     const retryAt = activeAt >= waitingSinceMs ? waitingSinceMs + graceMs : Infinity;
     return Math.min(check, retryAt, ...exact.filter((at) => at > now));
   }
@@ -110,12 +113,13 @@ export class ScheduledCalls implements Component {
 
   /** The platform, or a version without scheduled calls, may have dropped the alarm. A turn sets it again. */
   wakeAt(): number | null {
-    return !this.hasHadTurn && this.times.length > 0 ? this.platform.now() : null;
+    return !this.hasHadTurn && this.times.length > 0 ? this.platform.now() : this.tasks.pool.wakeAt;
   }
 
   onAlarm(): void {
     const { member, platform } = this;
     this.runner.onAlarm();
+    this.tasks.pool.onAlarm();
     const isLate = this.times.some((at) => at + graceMs <= platform.wallTime());
     // This wakes a leader that has missed its alarm, and replaces one that is lost.
     if (isLate && member.core.role !== 'leader')
@@ -127,13 +131,37 @@ export class ScheduledCalls implements Component {
     this.hasHadTurn = true;
     if (!machine.calls.home) return;
     if (!this.isBusy) this.idleAt = this.platform.now();
-    if (machine.settings.closed === 'TenantDeleted')
-      this.runner.abortTasks('the tenant was deleted or replaced');
-    else if (core.role === 'leader' && this.isOpen) this.runner.startDue(this.heads);
+    const stray = this.tasks.afterTurn();
+    if (core.role !== 'leader') return;
+    if (machine.settings.closed === 'TenantDeleted') this.tasks.abortAll();
+    else if (this.isOpen) this.runner.startDue(this.dueLanes(false), stray);
   }
 
-  stop(): void {
-    this.runner.abortTasks('the member has stopped');
+  /** The queues of the tasks or procedures that this member may start now. */
+  private dueLanes(isTask: boolean): Lane[] {
+    if (this.member.core.role !== 'leader') return [];
+    const now = this.platform.wallTime();
+    return this.heads
+      .filter((head) => head.isTask === isTask && head.dueMs <= now && this.mayStart(head))
+      .map((head) => this.laneOf(head));
+  }
+
+  private laneOf(head: DueCall): Lane {
+    const listed = this.platform.functionOf(head.function);
+    return { head, concurrency: listed?.isTask ? listed.concurrency : procedureConcurrency };
+  }
+
+  /** A call waits for a deployment that lists its function, and becomes overdue meanwhile. */
+  private mayStart(head: DueCall): boolean {
+    const listed = this.platform.functionOf(head.function);
+    if (listed?.isTask !== head.isTask) return false;
+    return !listed.isTask || !this.mayHaveRival(listed.timeoutMs + claimMarginMs);
+  }
+
+  /** After a restore in place, a task of the replaced group may still run under a claim that this group lacks. */
+  private mayHaveRival(claimMs: number): boolean {
+    const { machine } = this.member;
+    return machine.calls.predateSettings && machine.wasReopened(this.platform.wallTime(), claimMs);
   }
 
   /** A closed tenant runs nothing, and catches up when it opens. */

@@ -3,7 +3,7 @@ import type { Planner } from '../../common/protocol/procedures.ts';
 import type { ListedFunction, TaskAttempt } from '../../common/protocol/scheduled.ts';
 import { type PlanInJson, plannerOf } from './planners.ts';
 
-/** What a task gets from the member's object. */
+/** What a task gets from its object. */
 export interface TaskHost {
   readonly env: object;
   /** Opens the tenant. `callDepth` is that of the calls that the task schedules. */
@@ -30,9 +30,12 @@ interface ProcedureParts {
 
 interface TaskParts {
   readonly isTask: true;
+  /** Absent if the task comes from a separate `quorate-client` of 0.13.0. */
+  readonly concurrency?: number;
   run(input: string, attempt: TaskAttempt, env: object, store: object): Promise<unknown>;
 }
 
+const defaultConcurrency = 3;
 const definitionKey = Symbol.for('quorate.procedure');
 /** How many different procedures have been listed under each name. */
 const listings = new Map<string, number>();
@@ -73,6 +76,7 @@ export class Listing {
     return {
       ...policy,
       isTask: true,
+      concurrency: definition.concurrency ?? defaultConcurrency,
       run: async (input, attempt, depth) =>
         definition.run(input, attempt, host.env, host.open(depth)),
     };

@@ -52,6 +52,7 @@ const report = procedure('report', (tx, failed: FailedCall<string>) => {
 });
 export const notify = task('notify', recorded('notify'));
 export const other = task('other', recorded('other'));
+export const wide = task('wide', recorded('wide'), { concurrency: 128, timeout: '5m' });
 export const brief = task('brief', recorded('brief'), {
   attempts: 2,
   timeout: '2s',
@@ -63,7 +64,7 @@ export const single = procedure(
   { attempts: 1, onFailure: report },
 );
 
-const listing = new Listing([release, bare, notify, other, brief, single]);
+const listing = new Listing([release, bare, notify, other, wide, brief, single]);
 
 export function listFunctions(tenant: VirtualTenant): void {
   tenant.list(listing.planners);

@@ -3,7 +3,7 @@ import { expect, onTestFinished, vi } from 'vitest';
 import { NonRetryableError, type TaskContext } from '../../../client/index.ts';
 import { kinds } from '../../../src/kv/state/records.ts';
 import { defaultLimits } from '../../../src/kv/state/store.ts';
-import type { Instance } from '../../sim/cluster.ts';
+import type { TaskInstance } from '../../sim/task-objects.ts';
 import { all, fill, timed, type VirtualTenant } from '../transaction/virtual.ts';
 import {
   bare,
@@ -29,8 +29,8 @@ import {
 
 const fail = () => Promise.reject(new Error('broken'));
 const crash = ({ members }: VirtualTenant, { env }: TaskContext) => {
-  const { slot }: Instance = Object(env).instance;
-  members.world.schedule(5, () => members.stop(slot, 'crashed'));
+  const instance: TaskInstance = Object(env).instance;
+  members.world.schedule(5, () => instance.stop());
   return forever();
 };
 
@@ -341,9 +341,13 @@ for (const how of ['replaced', 'canceled and scheduled again', 'left on a former
     ]);
   });
 
-withCalls('a task that crashes the leader uses up only its own attempts', async (tenant) => {
+withCalls('a task that crashes its object uses up only its own attempts', async (tenant) => {
+  await tenant.db.transaction((tx) =>
+    tx.schedule(brief, 'is quick, so the others share an object'),
+  );
+  await tenant.sleep(second);
   state.inTask = (input, context) =>
-    input === 'crashes' ? crash(tenant, context) : tenant.sleep(500);
+    input === 'crashes' ? crash(tenant, context) : tenant.sleep(100);
   await tenant.db.transaction((tx) => {
     for (const id of ['a', 'b', 'c']) tx.schedule(brief, id === 'b' ? 'crashes' : 'works', { id });
   });
@@ -353,6 +357,23 @@ withCalls('a task that crashes the leader uses up only its own attempts', async 
     { id: 'b', state: 'failed', error: expect.stringContaining('interrupted') },
   ]);
 });
+
+withCalls(
+  'a task that crashes its isolate interrupts each other task twice at most',
+  async (tenant) => {
+    state.inTask = async (input) => {
+      await tenant.sleep(input === 'crashes' ? 100 : 20 * second);
+      if (input === 'crashes') tenant.members.taskObjects.stop();
+    };
+    await tenant.db.transaction((tx) => {
+      for (const id of ['a', 'b', 'c'])
+        tx.schedule(notify, id === 'b' ? 'crashes' : 'works', { id });
+    });
+    await tenant.sleep(hour);
+    expect(['a', 'c'].map((id) => runsOf(id).length)).toEqual([3, 3]);
+    expect(await listed(tenant)).toMatchObject([{ id: 'b' }]);
+  },
+);
 
 withCalls('a single interruption costs no attempt', async (tenant) => {
   state.inTask = (_, context) => (context.attempt === 1 ? crash(tenant, context) : fail());
@@ -514,21 +535,3 @@ withCalls(
     expect(runsOf('a').map(({ attempt }) => attempt)).toEqual([1]);
   },
 );
-
-withCalls("tasks that ignore their signal leave the leader's connections free", async (tenant) => {
-  const { db, members } = tenant;
-  members.countsCalls = true;
-  tenant.restart();
-  await db.put('a', 0);
-  // Cloudflare ends a request that gets no response.
-  const request = () => new Promise((resolve) => setTimeout(resolve, 2 * minute));
-  state.inTask = (_, { env }) => Object(env).instance.meter.connections.run(request, null);
-  await db.transaction((tx) => {
-    for (let id = 0; id < 10; id++) tx.schedule(notify, 'x', { id });
-  });
-  for (let n = 0; n < 60; n++) {
-    await tenant.sleep(5 * second);
-    expect(await timed(() => db.put('a', n))).toBeLessThan(100);
-  }
-  expect(state.runs.length).toBeGreaterThan(3);
-});

@@ -6,12 +6,9 @@ import { type CallStepSchema, CallStepsSchema } from '../../../src/common/gen/sc
 import { encodeCommand } from '../../../src/node-do/commands.ts';
 import type { Platform } from '../../../src/node-do/platform.ts';
 import { Application, sendAll } from '../../control/calls.ts';
-import type { Instance } from '../../sim/cluster.ts';
 import { runningMemberOf } from '../../sim/deployment/sites.ts';
 import type { VirtualTenant } from '../transaction/virtual.ts';
 import {
-  brief,
-  forever,
   hour,
   leaderOf,
   lose,
@@ -30,12 +27,6 @@ type Action = NonNullable<MessageInitShape<typeof CallStepSchema>['action']>;
 function restartWith(tenant: VirtualTenant, platform: Partial<Platform>): void {
   tenant.members.overrides = () => platform;
   tenant.restart();
-}
-
-/** Only the first task is not admitted at once. */
-function admitFirst(tenant: VirtualTenant, admit: () => Promise<boolean>): void {
-  let count = 0;
-  restartWith(tenant, { admitTask: async () => count++ > 0 || admit() });
 }
 
 async function keepWriting(tenant: VirtualTenant, ms: number): Promise<void> {
@@ -94,37 +85,6 @@ withCalls('rule 27: a suspended tenant sleeps, and catches up when it opens', as
   expect(state.runs).toMatchObject([{ attempt: 1 }]);
 });
 
-withCalls('rule 27: a task that starts late is aborted before its claim ends', async (tenant) => {
-  admitFirst(tenant, () => tenant.sleep(3_800).then(() => true));
-  const atMs = Date.now() + minute;
-  state.inTask = forever;
-  await tenant.db.transaction((tx) => tx.schedule(brief, 'a', { id: 'a', at: atMs }));
-  // The claim ends after 7 seconds. A task may need one to stop, and clocks may differ by another.
-  await tenant.sleep(atMs + 5_050 - Date.now());
-  expect(runsOf('a').map(({ signal }) => signal.aborted)).toEqual([true]);
-});
-
-withCalls('rule 27: a task does not start after its claim has ended', async (tenant) => {
-  admitFirst(tenant, () => tenant.sleep(9 * second).then(() => true));
-  state.inTask = () => tenant.sleep(second);
-  await tenant.db.transaction((tx) => tx.schedule(brief, 'a', { id: 'a' }));
-  await tenant.sleep(minute);
-  // The only run has had its whole timeout, so it belongs to a new claim.
-  expect(state.runs.map(({ attempt, signal }) => [attempt, signal.aborted])).toEqual([[1, false]]);
-});
-
-withCalls('deleting the tenant aborts its tasks, and starts no other', async (tenant) => {
-  admitFirst(tenant, () => tenant.sleep(5 * second).then(() => true));
-  state.inTask = forever;
-  await tenant.db.transaction((tx) => {
-    for (const id of ['a', 'b']) tx.schedule(notify, id, { id });
-  });
-  await tenant.sleep(second);
-  await tenant.request('DELETE', '/admin/tenants/default');
-  await tenant.sleep(10 * second);
-  expect(state.runs.map(({ id, signal }) => [id, signal.aborted])).toEqual([['b', true]]);
-});
-
 withCalls('a leader whose clock is ahead runs no call early', async (tenant) => {
   restartWith(tenant, { hasOwnClock: true });
   await tenant.db.transaction((tx) => tx.schedule(notify, 'a', { id: 'a', after: '1h' }));
@@ -136,36 +96,6 @@ withCalls('a leader whose clock is ahead runs no call early', async (tenant) => 
   tenant.members.fireAlarm(leader);
   await tenant.sleep(minute);
   expect(state.runs).toEqual([]);
-});
-
-withCalls("a backlog of tasks stays within one invocation's subrequests", async (tenant) => {
-  const refusals: unknown[] = [];
-  state.inTask = async (_, { env }) => {
-    const instance: Instance = Object(env).instance;
-    for (let n = 0; n < 5; n++) refusals.push(instance.meter.count('external'));
-    await tenant.sleep(20);
-  };
-  await tenant.db.transaction((tx) => {
-    for (let n = 0; n < 40; n++) tx.schedule(notify, 'a');
-  });
-  await tenant.sleep(10 * second);
-  expect(refusals).toEqual(Array(200).fill(null));
-});
-
-withCalls('all functions together run four tasks at a time', async (tenant) => {
-  state.inTask = forever;
-  await tenant.db.transaction((tx) => {
-    for (const work of [notify, notify, notify, other, other, other]) tx.schedule(work, 'a');
-  });
-  await tenant.sleep(second);
-  expect(state.runs).toHaveLength(4);
-});
-
-withCalls('a task that was not admitted runs later', async (tenant) => {
-  admitFirst(tenant, async () => false);
-  await tenant.db.transaction((tx) => tx.schedule(notify, 'a'));
-  await keepWriting(tenant, 10 * second);
-  expect(state.runs).toHaveLength(1);
 });
 
 withCalls('a postponed procedure runs although writes keep arriving', async (tenant) => {

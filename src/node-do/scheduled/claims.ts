@@ -1,0 +1,82 @@
+/** A claim is the committed run under which one attempt happens. This file has the steps that begin and end it. */
+import { create, type MessageInitShape } from '@bufbuild/protobuf';
+import {
+  type CallRunSchema,
+  type CallStep,
+  CallStepSchema,
+  type RunEndSchema,
+} from '../../common/gen/schedule_pb.js';
+import type { Attempt } from '../../common/protocol/scheduled.ts';
+import { chainDepthMax } from '../../kv/commands/schedule.ts';
+import type { Call, CallId, Calls, DueCall } from '../../kv/state/calls.ts';
+import { encodeCommand } from '../commands.ts';
+import type { LocalMember, ProposeOutcome } from '../local-member.ts';
+import type { Platform } from '../platform.ts';
+import type { Chosen } from './choice.ts';
+
+interface RunId extends CallId {
+  readonly token: string;
+}
+
+export interface Claim extends RunId {
+  readonly call: Call;
+  readonly begunMs: number;
+}
+
+type Fields<Schema extends typeof CallRunSchema | typeof RunEndSchema> = Omit<
+  MessageInitShape<Schema>,
+  '$typeName'
+>;
+type Action = NonNullable<MessageInitShape<typeof CallStepSchema>['action']>;
+
+export const stepTimeoutMs = 10_000;
+
+/** Returns null if the run's call has been replaced or canceled. */
+export function claimOf(calls: Calls, run: Omit<Claim, 'call'>): Claim | null {
+  const found = calls.find(run);
+  return found?.isRunning ? { ...run, call: found.call } : null;
+}
+
+export function attemptOf(tenant: string, { id, call }: Claim): Attempt {
+  const { attempts, atMs } = call.progress;
+  return { tenant, id, attempt: attempts + 1, scheduledAt: new Date(atMs) };
+}
+
+/** Returns 0 if the call has had no attempt. Version 0.13.0 does not record the time, so the call's own must do. */
+export function firstAttemptOf({ progress }: Call): number {
+  return progress.firstAttemptMs || (progress.attempts > 0 ? progress.atMs : 0);
+}
+
+/** Logs what is unusual about a call that is about to run. */
+export function logStart(platform: Platform, { function: name, call }: Claim): void {
+  if (call.depth === chainDepthMax + 1)
+    platform.log(
+      `${name} follows ${chainDepthMax} scheduled calls that each scheduled the next at once, so every further call waits a second; use \`after\` or \`every\``,
+    );
+}
+
+export function stepBeginning(chosen: Chosen, run: Fields<typeof CallRunSchema>): CallStep {
+  const { version, call } = chosen;
+  return stepFor(chosen, { case: 'begin', value: { version, run: { ...run, key: call.key } } });
+}
+
+export function stepEnding(run: RunId, change: Fields<typeof RunEndSchema> = {}): CallStep {
+  return stepFor(run, { case: 'end', value: { ...change, token: run.token } });
+}
+
+export function stepDropping(stray: DueCall): CallStep {
+  return stepFor(stray, { case: 'dropEntry', value: stray.entry });
+}
+
+export function proposeSteps(
+  platform: Platform,
+  member: LocalMember,
+  steps: CallStep[],
+): Promise<ProposeOutcome> {
+  const command = encodeCommand({ case: 'runs', value: { steps } });
+  return member.propose(command, platform.now() + stepTimeoutMs);
+}
+
+function stepFor({ function: name, id }: CallId, action: Action): CallStep {
+  return create(CallStepSchema, { function: name, id, action });
+}

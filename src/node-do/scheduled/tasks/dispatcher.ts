@@ -1,0 +1,248 @@
+/**
+ * The leader's part of running tasks (../README.md#task-objects). One commit ends the runs that task objects have
+ * reported, and claims their next batches. Each run names its object, so any later leader can continue.
+ */
+import { create } from '@bufbuild/protobuf';
+import type { CallStep } from '../../../common/gen/schedule_pb.js';
+import {
+  type TaskBatch,
+  TaskBatchSchema,
+  type TaskEnding,
+  type TaskReport,
+} from '../../../common/gen/tasks_pb.js';
+import type { ListedTask } from '../../../common/protocol/scheduled.ts';
+import { type DueCall, nameOf, type Run } from '../../../kv/state/calls.ts';
+import type { ClockCheck } from '../../leases/clock-check.ts';
+import type { LocalMember, ProposeOutcome, ReadOutcome } from '../../local-member.ts';
+import type { Platform } from '../../platform.ts';
+import { type Chosen, type Lane, Slots, waitingIn } from '../choice.ts';
+import {
+  claimOf,
+  logStart,
+  proposeSteps,
+  stepBeginning,
+  stepEnding,
+  stepTimeoutMs,
+} from '../claims.ts';
+import type { Ending } from '../endings.ts';
+import { tenantNameOf } from '../home.ts';
+import { idempotencyKeyOf } from '../keys.ts';
+import { endOf } from '../retries.ts';
+import { claimMarginMs } from './attempt.ts';
+import { TaskObjectPool } from './pool.ts';
+
+/** How many of a tenant's tasks run at once. One function can take only half. */
+const tasksMax = 256;
+/** An object has six connections, so five tasks and their report fit. */
+const batchMax = 5;
+/** A task is quick if it takes less than this, and less than a tenth of its timeout. */
+const quickMs = 1_000;
+/** After a slow attempt, the function's tasks get an object each for this long. */
+const slowForMs = 10_000;
+/** The log names a function whose calls wait this long for its `concurrency`. */
+const backlogMs = 1_000;
+
+type RoundOutcome = ProposeOutcome | ReadOutcome;
+
+export class TaskDispatcher {
+  readonly pool: TaskObjectPool;
+  private readonly platform: Platform;
+  private readonly member: LocalMember;
+  private readonly clockCheck: ClockCheck;
+  /** Returns the queues of the tasks that are due, and may start. */
+  private readonly dueLanes: () => readonly Lane[];
+  private readonly slots = new Slots(tasksMax);
+  /** The reports that the next commit serves. */
+  private next: { reports: TaskReport[]; outcome: Promise<RoundOutcome> } | null = null;
+  private lastRound: Promise<unknown> = Promise.resolve();
+  private rounds = 0;
+  /** From when on each function's tasks may share an object. A function that has not run here is missing. */
+  private readonly sharesFrom = new Map<string, number>();
+  private readonly loggedBacklogs = new Set<string>();
+  private readonly aborted = new Set<string>();
+
+  constructor(
+    platform: Platform,
+    member: LocalMember,
+    clockCheck: ClockCheck,
+    dueLanes: () => readonly Lane[],
+  ) {
+    this.platform = platform;
+    this.member = member;
+    this.clockCheck = clockCheck;
+    this.dueLanes = dueLanes;
+    this.pool = new TaskObjectPool(platform, member);
+  }
+
+  get isBusy(): boolean {
+    return this.rounds > 0 || this.pool.isBusy;
+  }
+
+  /** Wakes objects for the due tasks. Returns the entries that belong to no call. */
+  afterTurn(): readonly DueCall[] {
+    this.pool.afterTurn();
+    // Until a commit is applied, the state does not show which slots it takes.
+    if (this.rounds > 0) return [];
+    const running = this.running;
+    const { batches, stray } = this.choose(running);
+    this.pool.setDemand(batches.length, objectsOf(batches.length > 0 ? running : []));
+    return stray;
+  }
+
+  abortAll(): void {
+    const runs = this.running.filter(({ token, object }) => object && !this.aborted.has(token));
+    for (const { token } of runs) this.aborted.add(token);
+    this.pool.abort(objectsOf(runs));
+  }
+
+  /** A report may arrive several times, and at several leaders. Its instance gets the same batch until it reports that. */
+  async serve(report: TaskReport): Promise<TaskBatch | Exclude<RoundOutcome, 'ready'>> {
+    this.pool.recordArrival(report.object);
+    this.next ??= this.newRound();
+    this.next.reports.push(report);
+    const outcome = await this.next.outcome;
+    return outcome === 'ready' || isCommitted(outcome) ? this.batchOf(report) : outcome;
+  }
+
+  private get running(): Run[] {
+    return [...this.member.machine.calls.runs.values()].filter(({ untilMs }) => untilMs > 0);
+  }
+
+  private newRound() {
+    const reports: TaskReport[] = [];
+    this.rounds += 1;
+    const outcome = this.lastRound
+      .then(() => this.commit(reports))
+      .finally(() => {
+        this.rounds -= 1;
+        this.member.runEmptyTurn();
+      });
+    this.lastRound = outcome.catch(() => {});
+    return { reports, outcome };
+  }
+
+  private async commit(reports: readonly TaskReport[]): Promise<RoundOutcome> {
+    const { platform, member, pool } = this;
+    const { core, machine } = member;
+    const deadline = platform.now() + stepTimeoutMs;
+    // A new leader may not have applied its predecessor's claims.
+    const isBehind = !core.isUpToDateLeader && machine.appliedIndex < core.lastIndex;
+    const point = isBehind ? await member.readPoint(deadline) : 'ready';
+    // A clock that is ahead would run calls early.
+    const refused = await this.clockCheck.refusal(deadline);
+    this.next = null;
+    for (const { object } of reports) pool.recordServed(object);
+    if (point !== 'ready' || member.isStopped) return point === 'ready' ? 'notLeader' : point;
+
+    const ends = new Map<string, CallStep>();
+    for (const { object, endings } of reports)
+      for (const ending of endings) {
+        const run = machine.calls.runs.get(nameOf(ending));
+        if (run?.token !== ending.token || ends.has(run.token)) continue;
+        ends.set(run.token, this.stepFor(object, run, ending));
+      }
+    const running = this.running.filter(({ token }) => !ends.has(token));
+    const begins = this.assign(refused ? [] : reports, running);
+    const steps = [...ends.values(), ...begins];
+    // Without a commit, only a quorum shows that this member knows all runs.
+    const outcome = await (steps.length > 0
+      ? proposeSteps(platform, member, steps)
+      : member.readPoint(deadline));
+    if (refused || !isCommitted(outcome))
+      for (const { object } of reports)
+        pool.recordMiss(object, 'the tenant cannot commit its claims');
+    return outcome;
+  }
+
+  private stepFor(object: string, run: Run, { type, error, tookMs }: TaskEnding): CallStep {
+    const { platform, pool, sharesFrom } = this;
+    const claim = claimOf(this.member.machine.calls, run);
+    if (!claim) return stepEnding(run);
+    const listed = platform.functionOf(run.function);
+    if (type === 'postponed') pool.recordMiss(object, `it has given ${run.function} back`);
+    else {
+      const isQuick = tookMs < Math.min(quickMs, (listed?.timeoutMs ?? 0) / 10);
+      const fromMs = isQuick ? (sharesFrom.get(run.function) ?? 0) : platform.now() + slowForMs;
+      sharesFrom.set(run.function, fromMs);
+      pool.recordAttempt(object);
+    }
+    return endOf(platform, claim, listed, { type, error } as Ending);
+  }
+
+  /** Returns the steps that claim a batch for each object that wants one. Other objects are woken for the rest. */
+  private assign(reports: readonly TaskReport[], running: readonly Run[]): CallStep[] {
+    const { platform } = this;
+    const begunMs = platform.wallTime();
+    const { batches } = this.choose(running);
+    const occupied = objectsOf(running);
+    const supplied = new Set(running.map(({ instance }) => instance));
+    const steps: CallStep[] = [];
+    for (const { object, instance, wantsBatch } of reports) {
+      if (!wantsBatch || supplied.has(instance)) continue;
+      supplied.add(instance);
+      for (const chosen of batches.shift() ?? []) {
+        const { timeoutMs } = platform.functionOf(chosen.function) as ListedTask;
+        const untilMs = begunMs + timeoutMs + claimMarginMs;
+        const token = platform.randomId();
+        steps.push(stepBeginning(chosen, { token, untilMs, begunMs, object, instance }));
+        this.slots.recordStart(chosen);
+        occupied.add(object);
+      }
+    }
+    this.pool.setDemand(batches.length, occupied);
+    return steps;
+  }
+
+  /** A task shares an object only with quick ones of its function, because neighbors share six connections. */
+  private choose(running: readonly Run[]) {
+    const { platform } = this;
+    const [lanes, now] = [this.dueLanes(), platform.wallTime()];
+    const { chosen, stray } = this.slots.choose(this.member.machine.calls, lanes, running, now);
+    const batches: Chosen[][] = [];
+    const shared = new Map<string, Chosen[]>();
+    for (const one of chosen) {
+      const isQuick = (this.sharesFrom.get(one.function) ?? Infinity) <= platform.now();
+      const mayShare = isQuick && one.call.progress.interruptions === 0;
+      const open = mayShare ? shared.get(one.function) : undefined;
+      const batch = open && open.length < batchMax ? open : [];
+      if (batch.push(one) === 1) batches.push(batch);
+      if (mayShare) shared.set(one.function, batch);
+    }
+    for (const lane of lanes) this.logBacklog(lane, [...running, ...chosen], now);
+    return { batches, stray };
+  }
+
+  private logBacklog(lane: Lane, running: readonly (Run | Chosen)[], now: number): void {
+    const { function: name, dueMs } = lane.head;
+    if (dueMs > now - backlogMs || this.loggedBacklogs.has(name)) return;
+    const ids = new Set(running.flatMap((run) => (run.function === name ? run.id : [])));
+    const waiting = waitingIn(this.member.machine.calls, lane, now - backlogMs);
+    if (ids.size < lane.concurrency || waiting.every(({ id }) => ids.has(id))) return;
+    this.loggedBacklogs.add(name);
+    this.platform.log(
+      `calls of ${name} are waiting, because it runs ${lane.concurrency} at a time; raise its \`concurrency\` if its service can take more`,
+    );
+  }
+
+  /** A run whose call has been replaced is included without the call, so that the object gives it back. */
+  private batchOf({ instance, endings, wantsBatch }: TaskReport): TaskBatch {
+    const { platform } = this;
+    const { machine } = this.member;
+    const isNew = (run: Run) =>
+      run.instance === instance && !endings.some(({ token }) => token === run.token);
+    const tasks = (wantsBatch ? this.running.filter(isNew) : []).map((run) => {
+      const claim = claimOf(machine.calls, run);
+      if (claim) logStart(platform, claim);
+      const attempt = claim && { call: claim.call, idempotencyKey: idempotencyKeyOf(claim.call) };
+      return { function: run.function, id: run.id, run, ...attempt };
+    });
+    return create(TaskBatchSchema, { tenant: tenantNameOf(platform, machine), tasks });
+  }
+}
+
+const objectsOf = (runs: readonly Run[]) => new Set(runs.map(({ object }) => object));
+
+function isCommitted(outcome: RoundOutcome): boolean {
+  if (typeof outcome === 'string') return outcome === 'ready';
+  return outcome.type === 'applied' && outcome.result.ok;
+}
