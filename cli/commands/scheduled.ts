@@ -14,6 +14,7 @@ type Page = V1['scheduledCalls'];
 interface Filter {
   readonly function?: string | undefined;
   readonly failed?: true | undefined;
+  readonly failing?: true | undefined;
 }
 
 /** A table shows this many characters of an input. */
@@ -29,10 +30,14 @@ export function defineScheduled(program: Command): void {
       .command('list', { isDefault: true })
       .description("list the tenant's scheduled calls")
       .option('--function <name>', 'list only the calls of this procedure or task')
-      .option('--failed', 'list only the calls that have failed for good'),
+      .option('--failed', 'list only the calls that have failed for good')
+      .option(
+        '--failing',
+        'list only the calls that have an error, even if they are still retried',
+      ),
     'quorate scheduled list --failed',
-    (connection, { function: name, failed }: Filter) =>
-      list(connection, { function: name, failed }),
+    (connection, { function: name, failed, failing }: Filter) =>
+      list(connection, { function: name, failed, failing }),
   );
   defineAction(
     scheduled
@@ -73,11 +78,11 @@ const readPage = (
   query: Filter & { cursor?: string | undefined; limit?: number },
 ) => requestJson<Page>(from, 'GET', `/v1/scheduled?${queryOf({ ...query })}`);
 
-async function readCalls(connection: Connection, filter: Filter) {
+async function readCalls(connection: Connection, { failing, ...filter }: Filter) {
   const calls: Page['calls'] = [];
   for (let cursor: string | undefined; ;) {
     const page = await readPage(connection, { ...filter, cursor });
-    calls.push(...page.calls);
+    calls.push(...page.calls.filter(({ error }) => !failing || error !== null));
     if (page.next_cursor === null) return { calls, held: page.held };
     cursor = page.next_cursor;
   }

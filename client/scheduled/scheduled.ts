@@ -13,11 +13,14 @@ export interface ScheduledListOptions extends CallOptions {
   readonly function?: Schedulable | string;
   /** With true, lists only the calls that have failed for good. */
   readonly failed?: boolean | undefined;
+  /** With true, lists only the calls that have an error, including those that are still being retried. */
+  readonly failing?: boolean | undefined;
 }
 
 const listRules = {
   function: rule.guard(rule.anything),
   failed: rule.boolean,
+  failing: rule.boolean,
   ...rule.call,
 } satisfies Rules<ScheduledListOptions>;
 
@@ -59,18 +62,23 @@ export class Scheduled {
    *   console.log(call.function, call.id, call.error);
    */
   async *list(options: ScheduledListOptions = {}): AsyncGenerator<ScheduledCall, void, undefined> {
-    const { function: work, failed, ...limits } = readOptions('scheduled.list', options, listRules);
+    const {
+      function: work,
+      failed,
+      failing,
+      ...limits
+    } = readOptions('scheduled.list', options, listRules);
     const name = work === undefined ? undefined : nameOf('scheduled.list', work);
     let cursor: string | undefined;
     do {
       const page = await readPage(this.calls, { function: name, failed, cursor }, limits);
-      yield* page.calls.map(callOf);
+      yield* page.calls.map(callOf).filter(({ error }) => !failing || error !== null);
       cursor = page.next_cursor ?? undefined;
     } while (cursor !== undefined);
   }
 
   /**
-   * Runs a call again at once. A call that has failed for good gets all its attempts again. Returns false if the call
+   * Runs a call again at once. A call or period that has failed for good gets all its attempts again. Returns false if the call
    * does not exist, is running, or has had no failed attempt.
    *
    * @example

@@ -6,7 +6,7 @@ import type { Rules } from '../rules.ts';
 import * as rule from '../rules.ts';
 import { tooLarge } from '../transaction/commit.ts';
 import { tagOf } from '../util/tag.ts';
-import { msOf } from '../util/time.ts';
+import { type Duration, msOf } from '../util/time.ts';
 import { callIdOf, definitionOf } from './definition.ts';
 import type { ScheduledCall, ScheduleOptions } from './types.ts';
 import { callOf, type WireCall } from './wire.ts';
@@ -47,8 +47,10 @@ const scheduleRules = {
   id: rule.guard(rule.printable),
   after: rule.guard(rule.duration),
   at: rule.guard({
-    isValid: (value) => typeof value === 'number' || tagOf(value) === 'Date',
-    advice: () => 'pass a Date, or milliseconds since the epoch',
+    isValid: (value) =>
+      typeof value === 'number' || /^(Date|Temporal\.(Instant|ZonedDateTime))$/.test(tagOf(value)),
+    advice: () =>
+      'pass a Date, a Temporal.Instant, a Temporal.ZonedDateTime, or milliseconds since the epoch',
   }),
   every: rule.guard(rule.duration),
   ifExists: rule.guard({
@@ -131,35 +133,54 @@ function timesOf({ at, after, every }: ScheduleOptions) {
   const everyMs = every === undefined ? 0 : Math.ceil(msOf(every));
   if (every !== undefined && everyMs < everyMsMin)
     throw invalid('schedule() needs an "every" of at least 1s');
-  const atMs = Math.ceil(Number(at ?? 0));
+  const atMs = Math.ceil(Number(Object(at).epochMilliseconds ?? at ?? 0));
   if (at !== undefined && !(atMs >= atMsMin))
     throw invalid(
       `schedule() needs "at" as a valid Date or in milliseconds, not in seconds, but got ${atMs}`,
     );
-  const afterMs = after === undefined ? everyMs : Math.ceil(msOf(after));
+  const afterMs = after === undefined ? everyMs : delayMsOf(after);
   if (Math.max(atMs - Date.now(), afterMs, everyMs) > aheadMsMax)
     throw invalid('schedule() needs a time within 100 years');
   return { everyMs, atMs, afterMs };
 }
 
-/** This follows `applyStep` (src/kv/commands/schedule.ts). The commit's time is not known yet, so `after` counts from now. */
+/** A computed delay may be negative, which means at once. */
+function delayMsOf(after: Duration): number {
+  const ms = Math.ceil(msOf(after.replace(/^-/, '') as Duration));
+  return after.startsWith('-') ? 0 : ms;
+}
+
+/** This follows `scheduled` (src/kv/commands/call-states.ts). The commit's time is not known yet, so `after` counts from now. */
 function callAfter(call: ScheduledCall | null, step: Step): ScheduledCall | null {
   if (step.action.case !== 'add') return null;
   const { isTask, input, everyMs, atMs, afterMs, keepsExisting } = step.action.value;
   const isRunningTask = call?.state === 'running' && call.kind === 'task';
-  if (keepsExisting && call && (call.everyMs || (call.nextAttemptAt && !isRunningTask)))
-    return call;
-  const at = new Date(atMs || Date.now() + afterMs);
+  const kept = keepsExisting && (call?.everyMs || !isRunningTask) ? call : null;
+  const isBegunTask = kept?.kind === 'task' && !kept.everyMs && kept.attempts > 0;
+  if (kept?.nextAttemptAt && !isBegunTask) return kept;
+  const wantedMs = atMs || Date.now() + afterMs;
+  const firstMs = everyMs ? firstPeriodOf(wantedMs, everyMs, call) : wantedMs;
+  const dueAt = (!everyMs && kept?.nextAttemptAt) || new Date(firstMs);
   return {
     function: step.function,
     id: step.id,
     kind: isTask ? 'task' : 'procedure',
     state: 'waiting',
     input: fromJson(input),
-    scheduledAt: at,
-    nextAttemptAt: at,
+    scheduledAt: new Date(Math.min(firstMs, Number(dueAt))),
+    nextAttemptAt: dueAt,
     everyMs: everyMs || null,
     attempts: 0,
     error: null,
   };
+}
+
+function firstPeriodOf(wantedMs: number, everyMs: number, old: ScheduledCall | null): number {
+  const now = Date.now();
+  if (wantedMs > now) return wantedMs;
+  const currentMs = now - ((now - wantedMs) % everyMs);
+  if (old?.everyMs !== everyMs) return currentMs;
+  const hasBegun = old.kind === 'task' && (old.state === 'running' || old.attempts > 0);
+  const nextMs = Number(old.scheduledAt) + (hasBegun || old.state === 'failed' ? everyMs : 0);
+  return nextMs === currentMs + everyMs ? nextMs : currentMs;
 }

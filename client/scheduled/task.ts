@@ -39,14 +39,15 @@ export class NonRetryableError extends Error {
 
 /**
  * Defines a function for `tx.schedule` that may use `env` and `fetch`. List it in `withProcedures`. It is retried if it
- * throws, or returns a `Response` with a status of 400 or more. It can also run again after a crash, always with the same
- * `idempotencyKey`. Its input must be JSON.
+ * throws, or returns an `Error` or a `Response` with a status of 400 or more. If it returns another failure, such as
+ * `{ error }`, its call is set aside. It can also run again after a crash, always with the same `idempotencyKey`. Its input
+ * must be JSON.
  *
  * @example
  * const notify = task('notify', async (order: { id: number }, { idempotencyKey, signal }) => {
  *   const headers = { 'idempotency-key': idempotencyKey };
  *   const request = { method: 'POST', headers, body: JSON.stringify(order), signal };
- *   const response = await fetch('https://warehouse.example.com/orders', request);
+ *   const response = await fetch('https://warehouse.example.com/orders', { ...request, redirect: 'manual' });
  *   if (!response.ok) throw new Error(`the warehouse returned ${response.status}`);
  * });
  */

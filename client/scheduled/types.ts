@@ -17,6 +17,8 @@ export interface CallContext {
   readonly attempt: number;
   /** The time for which the call, or its current period, was scheduled. */
   readonly scheduledAt: Date;
+  /** How many periods of a repeating call were left out before this one, because they had passed. Usually 0. */
+  readonly skippedPeriods: number;
 }
 
 /** The input of an `onFailure` procedure. */
@@ -58,17 +60,17 @@ export type ScheduleOptions = {
   readonly id?: string | number;
   /** Repeats the call until it is canceled. It needs an `id`. Without `after` or `at`, the first run follows one period. */
   readonly every?: Duration;
-  /** With `keep`, a call with this ID that has yet to run stays as it is. Default: `replace`. */
+  /** With `keep`, a call with this ID stays as it is if it repeats, or has yet to run. Default: `replace`. */
   readonly ifExists?: 'replace' | 'keep';
 } & (
   | {
-      /** The time from the commit to the call. */
+      /** The time from the commit to the call. A negative one means at once. */
       readonly after?: Duration;
       readonly at?: never;
     }
   | {
-      /** A date, or milliseconds since the epoch. */
-      readonly at?: Date | number;
+      /** A `Date`, a `Temporal.Instant`, a `Temporal.ZonedDateTime`, or milliseconds since the epoch. */
+      readonly at?: Date | { readonly epochMilliseconds: number } | number;
       readonly after?: never;
     }
 );
@@ -85,7 +87,7 @@ export interface ScheduledCall<Input = unknown> {
   readonly state: 'waiting' | 'running' | 'failed' | 'held';
   /** The input that it was scheduled with. */
   readonly input: Input;
-  /** The time for which the call, or its current period, is scheduled. */
+  /** The time for which the call, or its current period, is scheduled. For a `failed` call, it is that of the failure. */
   readonly scheduledAt: Date;
   /** When its next attempt is due, or null if it is set aside. */
   readonly nextAttemptAt: Date | null;
@@ -93,6 +95,6 @@ export interface ScheduledCall<Input = unknown> {
   readonly everyMs: number | null;
   /** How many attempts have failed. */
   readonly attempts: number;
-  /** The error of the last failed attempt, or null. */
+  /** The error of the last failed attempt, or null. For a `failed` call, it is that of the failure. */
   readonly error: string | null;
 }

@@ -33,6 +33,8 @@ export class Application extends Deployment {
   /** False for `quorate serve`, which has no application code. */
   hasCode = true;
   hasGauges = false;
+  /** The groups that are in another namespace than the rest. */
+  readonly deployments = new Map<string, string>();
   private readonly namespace = `namespace-${this.world.now}`;
 
   constructor(vars: Vars = {}, lost?: Application) {
@@ -46,7 +48,7 @@ export class Application extends Deployment {
   override group(tenant: string): Cluster {
     const group = super.group(tenant);
     const host = { env: this, open: () => ({ fetch }) };
-    group.deployment = this.namespace;
+    group.deployment = this.deployments.get(tenant) ?? this.namespace;
     group.functionOf = (_, name) => (this.hasCode ? listing.functionOf(name, host) : undefined);
     return group;
   }

@@ -24,8 +24,10 @@ type Call = V1['scheduledCall'];
 type Change = (action: keyof typeof outcomes, call?: Call) => Promise<void>;
 
 const pollMs = 5_000;
+const searchedPagesMax = 25;
 const views = [
   ['', 'All'],
+  ['failing', 'With errors'],
   ['failed', 'Failed'],
 ] as const;
 
@@ -53,15 +55,14 @@ export function Scheduled({ tenant, caller }: PageProps): JSX.Element {
 
 function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): JSX.Element {
   const { cursor } = route.value.options;
-  const view = route.value.path === 'failed' ? 'failed' : '';
+  const [view] = views.find(([path]) => path === route.value.path) ?? views[0];
   const base = `${baseOf(tenant)}/v1/scheduled`;
-  const query = new URLSearchParams({ ...(view && { failed: '1' }), ...(cursor && { cursor }) });
   const [state, setState] = useState('');
   // No watch reports a change of calls, so the page polls for as long as they keep changing.
   const pause = usePause({ tenant, state, traffic: '', isUnsettled: false, everyMs: pollMs });
   const { data, fault, refetch } = useQuery(
     async (signal) => {
-      const page = await call<V1['scheduledCalls']>(`${base}?${query}`, { signal });
+      const page = await readPage(base, view, cursor, signal);
       setState(page.calls.map(({ version }) => version).join());
       return { ...page, atMs: Date.now() };
     },
@@ -111,7 +112,8 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
       )}
       {data.calls.length === 0 ? (
         <p class="hint">
-          There are no {view || 'scheduled'} calls{cursor ? ' on this page.' : '.'}
+          There are no {view || 'scheduled'} calls
+          {cursor || data.next_cursor ? ' on this page.' : '.'}
         </p>
       ) : (
         <Table name="scheduled" headings={['Call', 'State', 'Next attempt', '']}>
@@ -123,6 +125,21 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
       <PageLinks items="calls" nextCursor={data.next_cursor} />
     </>
   );
+}
+
+/** The service has no index of the calls that are still retried, so their view searches several pages. */
+async function readPage(base: string, view: string, from: string | undefined, signal: AbortSignal) {
+  for (let [cursor, pages] = [from, 1]; ; pages++) {
+    const query = new URLSearchParams({
+      ...(view === 'failed' && { failed: '1' }),
+      ...(cursor && { cursor }),
+    });
+    const page = await call<V1['scheduledCalls']>(`${base}?${query}`, { signal });
+    const calls = page.calls.filter(({ error }) => view !== 'failing' || error !== null);
+    if (calls.length > 0 || !page.next_cursor || pages === searchedPagesMax)
+      return { ...page, calls };
+    cursor = page.next_cursor;
+  }
 }
 
 function Row({ item, change }: { item: Call; change: Change }): JSX.Element {

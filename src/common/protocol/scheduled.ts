@@ -39,6 +39,7 @@ export interface Attempt {
   /** Starts at 1. */
   readonly attempt: number;
   readonly scheduledAt: Date;
+  readonly skippedPeriods: number;
 }
 
 export interface TaskAttempt extends Attempt {

@@ -7,12 +7,15 @@ import {
   type FoundCall,
   nameOf,
 } from '../../kv/state/calls.ts';
+import { blockedError } from './endings.ts';
 
 /** One function's queue, from the entry `head` on. */
 export interface Lane {
   readonly head: DueCall;
   /** How many of the function's calls may run at once. */
   readonly concurrency: number;
+  /** Leaves out the calls that the full tenant has already refused. */
+  readonly skipsBlocked?: true;
 }
 
 export type Chosen = FoundCall & DueCall;
@@ -33,6 +36,8 @@ export function waitingIn(calls: Calls, lane: Lane, now: number): DueCall[] {
   const { runs } = calls;
   return frontOf(calls, lane, now).filter((due) => due.dueMs <= now && !runs.has(nameOf(due)));
 }
+
+export const isBlocked = (found: FoundCall | null) => found?.call.progress.error === blockedError;
 
 /** Shares a number of slots among either the procedures or the tasks. */
 export class Slots {
@@ -68,6 +73,7 @@ export class Slots {
         stray.push(due);
         continue;
       }
+      if (lane.skipsBlocked && isBlocked(found)) continue;
       if (isSuspect(found)) {
         hasSuspect ??= running.some((run) => isSuspect(calls.find(run)));
         if (hasSuspect) continue;

@@ -7,7 +7,7 @@ import {
   type RunEndSchema,
 } from '../../common/gen/schedule_pb.js';
 import type { Attempt } from '../../common/protocol/scheduled.ts';
-import { chainDepthMax } from '../../kv/commands/schedule.ts';
+import { chainDepthMax, progressAt } from '../../kv/commands/call-states.ts';
 import type { Call, CallId, Calls, DueCall } from '../../kv/state/calls.ts';
 import { encodeCommand } from '../commands.ts';
 import type { LocalMember, ProposeOutcome } from '../local-member.ts';
@@ -31,15 +31,16 @@ type Action = NonNullable<MessageInitShape<typeof CallStepSchema>['action']>;
 
 export const stepTimeoutMs = 10_000;
 
-/** Returns null if the run's call has been replaced or canceled. */
+/** Returns the call as the attempt sees it, or null if it has been replaced or canceled. */
 export function claimOf(calls: Calls, run: Omit<Claim, 'call'>): Claim | null {
   const found = calls.find(run);
-  return found?.isRunning ? { ...run, call: found.call } : null;
+  if (!found?.isRunning) return null;
+  return { ...run, call: { ...found.call, progress: progressAt(found.call, run.begunMs) } };
 }
 
 export function attemptOf(tenant: string, { id, call }: Claim): Attempt {
-  const { attempts, atMs } = call.progress;
-  return { tenant, id, attempt: attempts + 1, scheduledAt: new Date(atMs) };
+  const { attempts, atMs, skippedPeriods } = call.progress;
+  return { tenant, id, attempt: attempts + 1, scheduledAt: new Date(atMs), skippedPeriods };
 }
 
 /** Returns 0 if the call has had no attempt. Version 0.13.0 does not record the time, so the call's own must do. */
@@ -48,10 +49,15 @@ export function firstAttemptOf({ progress }: Call): number {
 }
 
 /** Logs what is unusual about a call that is about to run. */
-export function logStart(platform: Platform, { function: name, call }: Claim): void {
+export function logStart(platform: Platform, { function: name, id, call }: Claim): void {
+  const { skippedPeriods, attempts, atMs } = call.progress;
+  if (skippedPeriods > 0 && attempts === 0)
+    platform.log(
+      `${name} ${JSON.stringify(id)} has skipped ${skippedPeriods} of its periods, because it could not run them in time; it continues with that of ${new Date(atMs).toJSON()}`,
+    );
   if (call.depth === chainDepthMax + 1)
     platform.log(
-      `${name} follows ${chainDepthMax} scheduled calls that each scheduled the next at once, so every further call waits a second; use \`after\` or \`every\``,
+      `${name} follows ${chainDepthMax} scheduled calls that each scheduled the next at once, so every further call waits a second; give it a delay with \`after\`, or use \`every\``,
     );
 }
 

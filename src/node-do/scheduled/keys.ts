@@ -1,16 +1,23 @@
 /** The idempotency keys of scheduled calls. */
 import { sha256 } from '@noble/hashes/sha2.js';
 import { bytesToHex, utf8ToBytes } from '@noble/hashes/utils.js';
-import type { CallStep } from '../../common/gen/schedule_pb.js';
+import type { CallHome, CallStep } from '../../common/gen/schedule_pb.js';
 import type { Call } from '../../kv/state/calls.ts';
 import type { Claim } from './claims.ts';
 
 const keyBytes = 16;
 
-/** Each period of a repeating call has its own key. */
-export function idempotencyKeyOf({ key, everyMs, progress }: Call): string {
-  return everyMs > 0 ? `${key}-${progress.atMs}` : key;
+/** Each period of a repeating call has its own key. In a clone, so has each period that begins after the resumption. */
+export function idempotencyKeyOf(
+  { key, everyMs, progress }: Call,
+  home: CallHome | null = null,
+): string {
+  if (everyMs === 0) return key;
+  const isClones = home && home.resumedMs > 0 && progress.atMs > home.resumedMs;
+  return `${isClones ? hashOf(`${home.tenant} ${key}`) : key}-${progress.atMs}`;
 }
+
+const hashOf = (text: string) => bytesToHex(sha256(utf8ToBytes(text)).subarray(0, keyBytes));
 
 /**
  * Replaces the random keys of the calls that a scheduled procedure schedules. If a restore makes that procedure run
@@ -26,8 +33,7 @@ export function withDerivedKeys(steps: readonly CallStep[], parent: Claim, home 
     const call = JSON.stringify([step.function, step.id === value.key ? '' : step.id, value.input]);
     const count = (counts.get(call) ?? 0) + 1;
     counts.set(call, count);
-    const hash = sha256(utf8ToBytes([home, idempotencyKeyOf(parent.call), count, call].join(' ')));
-    const key = bytesToHex(hash.subarray(0, keyBytes));
+    const key = hashOf([home, idempotencyKeyOf(parent.call), count, call].join(' '));
     return { ...step, action: { case: 'add', value: { ...value, key } } };
   });
 }

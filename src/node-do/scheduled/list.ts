@@ -39,11 +39,14 @@ export function callPage(platform: Platform, machine: StateMachine, query: ListC
   const from = isWanted(query.from) ? query.from : first;
   const names = home ? machine.calls.names(from, limit + 1, onlyFailed).filter(isWanted) : [];
   const page = names.slice(0, limit);
+  const held = heldIn(platform, machine);
+  // A recovered tenant is the original, and keeps its idempotency keys.
+  const resumedMs = held === 'all' ? platform.wallTime() : (home?.resumedMs ?? 0);
   return create(CallPageSchema, {
     calls: page.flatMap((name) => listedCall(platform, machine, callIdIn(name)) ?? []),
     next: names[limit] ?? '',
-    held: heldIn(platform, machine),
-    here: homeHere(platform, machine),
+    held,
+    here: { ...homeHere(platform, machine), resumedMs },
     ...(home && { home }),
   });
 }

@@ -1,5 +1,6 @@
 /** Runs one attempt of a procedure that the leader has claimed. */
 import { create } from '@bufbuild/protobuf';
+import type { Increments } from '../../common/gen/increment_pb.js';
 import { type ProcedureCall, ProcedureCallSchema } from '../../common/gen/member_pb.js';
 import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { Declined, Outcome, Planner } from '../../common/protocol/procedures.ts';
@@ -11,6 +12,7 @@ import { attemptOf, type Claim } from './claims.ts';
 import { type Ending, failureOf } from './endings.ts';
 import { tenantNameOf } from './home.ts';
 import { withDerivedKeys } from './keys.ts';
+import { viewAfter, withGuardedCancel, withoutOwnComparison } from './own-steps.ts';
 import { endOf } from './retries.ts';
 
 /** Runs a procedure at this member until its commit succeeds, or it cannot continue. */
@@ -24,7 +26,7 @@ const busyPauseMs = 100;
 
 /** These refusals of a commit end by themselves or through an operator, and have alerts of their own. */
 const tenantErrors: ReadonlySet<EtcdErrorName> = new Set<EtcdErrorName>([
-  ...(['NoSpace', 'Corrupt', 'WritesRefused', 'DiskFull', 'TenantSuspended'] as const),
+  ...(['Corrupt', 'WritesRefused', 'DiskFull', 'TenantSuspended'] as const),
   ...(['ClocksDisagree', 'ClockUnconfirmed', 'NotCapable'] as const),
 ]);
 
@@ -44,18 +46,27 @@ export async function runProcedure(
   procedure: ListedProcedure,
   claim: Claim,
   run: RunProcedure,
+  hasRoomFor: (commit: Increments) => boolean,
 ): Promise<Ending | null> {
   const { input, depth } = claim.call;
   const planner = procedure.plannerFor(attemptOf(tenantNameOf(platform, member.machine), claim));
   const end = () => endOf(platform, claim, procedure, { type: 'succeeded' });
   const isCurrent = () => areCallsUnchanged(member.machine.calls, [end()]);
+  const { calls } = member.machine;
+  let lacksRoom = false;
   const withEnd: Planner = async (call, view) => {
+    lacksRoom = false;
     if (!isCurrent()) return { declined: 'other' };
-    const plan = await planner(call, view);
+    const ownEnd = end();
+    const plan = await planner(call, viewAfter(view, ownEnd));
     if (!('commit' in plan)) return plan;
+    const planned = withoutOwnComparison(plan.commit.calls, claim);
+    const guarded = withGuardedCancel(planned, claim, calls, platform);
     // The end comes first, so that the procedure can schedule or cancel its own ID.
-    const steps = withDerivedKeys(plan.commit.calls, claim, member.machine.calls.home?.tenant);
-    return { ...plan, commit: { ...plan.commit, calls: [end(), ...steps] } };
+    const steps = [ownEnd, ...withDerivedKeys(guarded, claim, calls.home?.tenant)];
+    const commit = { ...plan.commit, calls: steps };
+    lacksRoom = !hasRoomFor(commit);
+    return lacksRoom ? { declined: 'other' } : { ...plan, commit };
   };
   const call = create(ProcedureCallSchema, {
     name: claim.function,
@@ -73,6 +84,7 @@ export async function runProcedure(
   // A step that ends the run either follows the procedure's commit and does nothing, or precedes it and makes it fail.
   if (!isCurrent() || !('declined' in outcome)) return { type: 'postponed' };
   const { declined, refusal, error } = outcome;
+  if (lacksRoom || refusal === 'NoSpace') return { type: 'blocked' };
   if (refusal && tenantErrors.has(refusal)) return { type: 'postponed' };
   return failureOf(declined === 'threw' ? error : (error ?? reasons[declined] ?? declined));
 }

@@ -7,10 +7,11 @@ import {
   type RunEndSchema,
 } from '../../common/gen/schedule_pb.js';
 import type { RetryPolicy } from '../../common/protocol/scheduled.ts';
+import { currentPeriod } from '../../kv/commands/call-states.ts';
 import type { Call } from '../../kv/state/calls.ts';
 import type { Platform } from '../platform.ts';
 import { type Claim, firstAttemptOf, stepEnding } from './claims.ts';
-import type { Ending, Failure } from './endings.ts';
+import { blockedError, type Ending, type Failure, isFailure } from './endings.ts';
 
 type Host = Pick<Platform, 'wallTime' | 'random' | 'randomId'>;
 type Change = Omit<MessageInitShape<typeof RunEndSchema>, 'token' | '$typeName'>;
@@ -35,7 +36,7 @@ export function logAttempt(
   policy: Policy,
   ending: Ending,
 ): void {
-  if (!('error' in ending)) return;
+  if (!isFailure(ending)) return;
   const attempt = `attempt ${claim.call.progress.attempts + 1} of ${claim.function} ${JSON.stringify(claim.id)}`;
   const outcome = isFinal(claim.call, policy, ending) ? 'has failed for good' : 'has failed';
   log.logFailure(`Tenant ${tenant}: ${attempt} ${outcome}:`, ending.cause ?? ending.error);
@@ -46,18 +47,22 @@ function changeAfter(host: Host, claim: Claim, policy: Policy, ending: Ending): 
   const { progress, everyMs } = call;
   const now = host.wallTime();
   if (ending.type === 'postponed') return { progress };
-  if (ending.type === 'succeeded') return everyMs > 0 ? { progress: nextPeriod(call, now) } : {};
+  if (ending.type === 'blocked') return { progress: { ...progress, error: blockedError } };
+  if (!isFailure(ending)) return everyMs > 0 ? { progress: nextPeriod(call, now) } : {};
   const { error } = ending;
   const { attempts, interruptions, counted, isExcused } = countsAfter(call, ending);
   const firstAttemptMs = firstAttemptOf(call) || claim.begunMs || progress.dueMs;
-  const failed = { ...progress, attempts, interruptions, error, firstAttemptMs };
+  // A repeating call shows the error of the period that has failed for good.
+  const shown = progress.failedAtMs > 0 ? progress.error : error;
+  const failed = { ...progress, attempts, interruptions, error: shown, firstAttemptMs };
   if (isExcused) return { progress: failed };
   if (!isFinal(call, policy, ending))
     return { progress: { ...failed, dueMs: now + pauseMs(host, counted, everyMs) } };
   const rest = everyMs > 0 ? nextPeriod(call, now) : { ...failed, dueMs: 0 };
+  const handler = ending.type !== 'unclear' && policy?.onFailure;
   return {
     progress: { ...rest, error, failedAtMs: progress.atMs },
-    ...(policy?.onFailure && { onFailure: report(host, claim, policy.onFailure, attempts, error) }),
+    ...(handler && { onFailure: report(host, claim, handler, attempts, error) }),
   };
 }
 
@@ -73,15 +78,16 @@ function countsAfter({ progress }: Call, { type }: Failure) {
 /** Whether the failure sets the call aside, or gives up its current period. */
 function isFinal(call: Call, policy: Policy, failure: Failure): boolean {
   const { counted, isExcused } = countsAfter(call, failure);
-  if (failure.type === 'rejected') return true;
+  if (failure.type === 'rejected' || failure.type === 'unclear') return true;
   return !isExcused && counted >= (policy?.attempts ?? Infinity);
 }
 
-/** Periods count from the first time, so they do not drift. Those that have passed are skipped. */
+/** Periods count from the first time, so they do not drift. If several have fallen due, the latest runs at once. */
 function nextPeriod({ progress, everyMs }: Call, now: number) {
-  const periods = Math.max(1, Math.floor((now - progress.atMs) / everyMs) + 1);
-  const atMs = progress.atMs + periods * everyMs;
-  return create(CallProgressSchema, { atMs, dueMs: atMs });
+  const nextMs = progress.atMs + everyMs;
+  const atMs = currentPeriod(nextMs, everyMs, now);
+  const skippedPeriods = (atMs - nextMs) / everyMs;
+  return create(CallProgressSchema, { atMs, dueMs: Math.max(atMs, now), skippedPeriods });
 }
 
 /** The jitter separates the calls that have failed together. A repeating call never pauses for longer than its period. */

@@ -22,6 +22,7 @@ import {
   stepTimeoutMs,
 } from './claims.ts';
 import { type Ending, interruption } from './endings.ts';
+import { FullTenant } from './full-tenant.ts';
 import { tenantNameOf } from './home.ts';
 import { type RunProcedure, runProcedure } from './procedure-attempt.ts';
 import { endOf, logAttempt } from './retries.ts';
@@ -37,22 +38,28 @@ export class CallRunner {
   runProcedure: RunProcedure | undefined;
   /** When a claim stalled or an attempt was postponed, or infinity if nothing waits for the next alarm. */
   waitingSinceMs = Infinity;
+  /** When the next call behind the blocked ones is due, or infinity if none is blocked. */
+  behindBlockedMs = Infinity;
   private readonly platform: Platform;
   private readonly member: LocalMember;
   private readonly clockCheck: ClockCheck;
   private readonly slots = new Slots(proceduresMax);
   /** The runs that this instance has claimed or is claiming, by their tokens. */
   private readonly own = new Map<string, OwnRun>();
+  /** The tokens of the claims that may still commit, although this instance has given them up. */
+  private unstarted = new Set<string>();
+  private readonly fullTenant: FullTenant;
   private isClaiming = false;
   /** The term and state in which a claim has changed nothing. It is repeated only at the next alarm. */
   private stalledAt = '';
-  /** The functions whose attempts were postponed. They wait for the next alarm too. */
-  private readonly paused = new Set<string>();
+  /** The functions whose attempts were postponed. They wait for the next alarm too, unless only single calls are blocked. */
+  private readonly paused = new Map<string, 'postponed' | 'blocked'>();
 
   constructor(platform: Platform, member: LocalMember, clockCheck: ClockCheck) {
     this.platform = platform;
     this.member = member;
     this.clockCheck = clockCheck;
+    this.fullTenant = new FullTenant(platform, member);
   }
 
   get isBusy(): boolean {
@@ -75,7 +82,8 @@ export class CallRunner {
     const abandoned = [...calls.runs.values()].filter(
       ({ token, untilMs }) => !this.own.has(token) && untilMs <= now,
     );
-    const open = lanes.filter(({ head }) => !this.paused.has(head.function));
+    this.behindBlockedMs = Infinity;
+    const open = lanes.flatMap((lane) => this.openPartOf(lane) ?? []);
     const choice = this.slots.choose(calls, open, [...this.own.values()], now);
     const steps = [
       ...abandoned.map((run) => this.endOfAbandoned(run)),
@@ -96,9 +104,20 @@ export class CallRunner {
     return `${this.member.core.term} ${this.member.machine.recordChanges}`;
   }
 
+  private openPartOf(lane: Lane): Lane | null {
+    const pause = this.paused.get(lane.head.function);
+    if (pause !== 'blocked') return pause ? null : lane;
+    const rest = this.fullTenant.behindBlocked(lane);
+    if (rest === 'continue') this.inBackground(this.platform.yieldTurn());
+    if (rest === 'continue' || rest === null) return null;
+    this.behindBlockedMs = Math.min(this.behindBlockedMs, rest.head.dueMs);
+    return rest;
+  }
+
   private endOfAbandoned(run: Run): CallStep {
     const claim = claimOf(this.member.machine.calls, run);
-    return claim ? this.endOf(claim, interruption) : stepEnding(run);
+    if (!claim) return stepEnding(run);
+    return this.endOf(claim, this.unstarted.has(run.token) ? { type: 'postponed' } : interruption);
   }
 
   private async claim(steps: CallStep[], runs: readonly OwnRun[]): Promise<void> {
@@ -107,15 +126,21 @@ export class CallRunner {
     this.isClaiming = true;
     // Nothing is proposed within the turn. A clock that is ahead would run calls early.
     const refused = await this.clockCheck.refusal(platform.now() + stepTimeoutMs);
-    if (!refused) await proposeSteps(platform, member, steps);
+    const outcome = refused ? null : await proposeSteps(platform, member, steps);
     this.isClaiming = false;
     this.stalledAt = state;
     if (this.state === state) this.waitingSinceMs = Math.min(this.waitingSinceMs, sinceMs);
     const { machine, isStopped } = member;
+    // No earlier claim can commit after this one.
+    if (outcome?.type === 'applied' && this.unstarted.size > 0) {
+      const tokens = machine.calls.runs.values().map(({ token }) => token);
+      this.unstarted = this.unstarted.intersection(new Set(tokens));
+    }
     for (const run of runs) {
       const isClaimed = !isStopped && machine.calls.runs.get(nameOf(run))?.token === run.token;
       if (isClaimed) this.inBackground(this.perform(run).finally(() => this.own.delete(run.token)));
       else this.own.delete(run.token);
+      if (!isClaimed && outcome?.type === 'unknown') this.unstarted.add(run.token);
     }
   }
 
@@ -127,10 +152,17 @@ export class CallRunner {
     logStart(platform, claim);
     const listed = platform.functionOf(run.function) as ListedProcedure;
     const serve = this.runProcedure as RunProcedure;
-    const ending = await runProcedure(platform, member, listed, claim, serve);
+    const ending = await runProcedure(platform, member, listed, claim, serve, (commit) =>
+      this.fullTenant.reserve(run.token, commit),
+    );
+    this.fullTenant.release(run.token);
     if (!ending || member.isStopped) return;
-    if (ending.type === 'postponed' && calls.find(run)?.call.key === claim.call.key) {
-      this.paused.add(run.function);
+    const { type } = ending;
+    if (
+      (type === 'postponed' || type === 'blocked') &&
+      calls.find(run)?.call.key === claim.call.key
+    ) {
+      this.paused.set(run.function, type);
       this.waitingSinceMs = Math.min(this.waitingSinceMs, platform.wallTime());
     }
     // If this fails, the run counts as interrupted.

@@ -40,6 +40,8 @@ export class ScheduledCalls implements Component {
   readonly tasks: TaskDispatcher;
   private readonly platform: Platform;
   private readonly member: LocalMember;
+  /** The functions that the log has named as missing. */
+  private readonly unlisted = new Set<string>();
   private hasHadTurn = false;
   /** When the runner last had nothing to do. */
   private idleAt: number;
@@ -95,6 +97,7 @@ export class ScheduledCalls implements Component {
     if (core.role !== 'leader') return check;
     const next = this.heads.flatMap((head) => frontOf(machine.calls, this.laneOf(head), now));
     const exact = [...times, ...next.map(({ dueMs }) => dueMs), Math.min(...times) + overdueMs];
+    exact.push(this.runner.behindBlockedMs);
     // Each commit moves the check, so steady writes would keep a waiting runner from its alarm forever.
     const waitingSinceMs = Math.min(this.runner.waitingSinceMs, this.tasks.pool.waitingSinceMs);
     const retryAt = activeAt >= waitingSinceMs ? waitingSinceMs + graceMs : Infinity;
@@ -154,8 +157,14 @@ export class ScheduledCalls implements Component {
   /** A call waits for a deployment that lists its function, and becomes overdue meanwhile. */
   private mayStart(head: DueCall): boolean {
     const listed = this.platform.functionOf(head.function);
-    if (listed?.isTask !== head.isTask) return false;
-    return !listed.isTask || !this.mayHaveRival(listed.timeoutMs + claimMarginMs);
+    if (listed?.isTask === head.isTask)
+      return !listed.isTask || !this.mayHaveRival(listed.timeoutMs + claimMarginMs);
+    if (!this.unlisted.has(head.function))
+      this.platform.log(
+        `calls of ${head.function} are waiting, because withProcedures() lists no ${head.isTask ? 'task' : 'procedure'} of that name; list it again, or cancel them`,
+      );
+    this.unlisted.add(head.function);
+    return false;
   }
 
   /** After a restore in place, a task of the replaced group may still run under a claim that this group lacks. */

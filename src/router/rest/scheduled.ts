@@ -101,14 +101,14 @@ async function readPage(
 const timeOf = (ms: number) => new Date(ms).toJSON() as string | null;
 
 export function callJson({ function: name, id, call, state, version }: ListedCall) {
-  const { atMs = 0, dueMs = 0, attempts = 0, error = '' } = call?.progress ?? {};
+  const { atMs = 0, dueMs = 0, attempts = 0, error = '', failedAtMs = 0 } = call?.progress ?? {};
   return {
     function: name,
     id,
     kind: call?.isTask ? 'task' : 'procedure',
     state,
     input: inputOf(call?.input ?? ''),
-    scheduled_at: timeOf(atMs),
+    scheduled_at: timeOf(state === 'failed' ? failedAtMs : atMs),
     next_attempt_at: dueMs > 0 ? timeOf(dueMs) : null,
     every_ms: call?.everyMs || null,
     attempts,

@@ -26,6 +26,7 @@ const initial = () => ({
   runs: [] as Run[],
   inTask: (_input: string, _context: TaskContext): unknown => undefined,
   inProcedure: (_tx: Transaction, _input: string, _context?: CallContext): unknown => undefined,
+  inHandler: (_tx: Transaction, _failed: FailedCall<string>): unknown => undefined,
 });
 export const state = initial();
 
@@ -47,6 +48,7 @@ export const bare = procedure('bare', async (tx, input: string, context) => {
   await state.inProcedure(tx, input, context);
 });
 const report = procedure('report', (tx, failed: FailedCall<string>) => {
+  state.inHandler(tx, failed);
   tx.increment('reports');
   tx.put('report', { ...failed });
 });

@@ -45,7 +45,7 @@ withCalls('both kinds get a context', async (tenant) => {
   });
   await tenant.sleep(hour);
   await release(tenant.db, 'direct');
-  const context = { tenant: 'default', id: 'a', attempt: 1, scheduledAt: at };
+  const context = { tenant: 'default', id: 'a', attempt: 1, scheduledAt: at, skippedPeriods: 0 };
   expect(contexts).toEqual([context, undefined]);
   expect([runsOf('a'), await tenant.numberAt('from the task')]).toMatchObject([[context], 1]);
 });

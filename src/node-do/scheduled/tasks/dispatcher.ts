@@ -233,7 +233,10 @@ export class TaskDispatcher {
     const tasks = (wantsBatch ? this.running.filter(isNew) : []).map((run) => {
       const claim = claimOf(machine.calls, run);
       if (claim) logStart(platform, claim);
-      const attempt = claim && { call: claim.call, idempotencyKey: idempotencyKeyOf(claim.call) };
+      const attempt = claim && {
+        call: claim.call,
+        idempotencyKey: idempotencyKeyOf(claim.call, machine.calls.home),
+      };
       return { function: run.function, id: run.id, run, ...attempt };
     });
     return create(TaskBatchSchema, { tenant: tenantNameOf(platform, machine), tasks });

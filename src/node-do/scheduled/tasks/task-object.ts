@@ -18,7 +18,7 @@ import { unknownPathResponse } from '../../../common/protocol/encoding/short-mes
 import { type Exchanged, taskObjectPaths } from '../../../common/protocol/scheduled.ts';
 import type { Call } from '../../../kv/state/calls.ts';
 import type { Platform } from '../../platform.ts';
-import type { Ending } from '../endings.ts';
+import { type Ending, isFailure } from '../endings.ts';
 import { logAttempt } from '../retries.ts';
 import { runTask } from './attempt.ts';
 
@@ -122,7 +122,7 @@ export class TaskObject {
         const ending = canStart ? await this.attempt(batch, task, stop) : postponed;
         const { function: name, id, run } = task;
         const { type } = ending;
-        const error = 'error' in ending ? ending.error : '';
+        const error = isFailure(ending) ? ending.error : '';
         const tookMs = this.platform.now() - sinceMs;
         const fields = { function: name, id, token: run?.token ?? '', type, error, tookMs };
         endings.push(create(TaskEndingSchema, fields));
