@@ -1,6 +1,6 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [rush] [booking] [scheduled] [customers] [marginal] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [rush] [booking] [scheduled] [tasks] [customers] [marginal] [prices]
  * By default, it runs the first three parts.
  */
 
@@ -28,6 +28,7 @@ import {
   writes,
 } from './prices.ts';
 import { measureRush, shops } from './rush.ts';
+import { measureTasks } from './tasks.ts';
 
 const isolates = 32;
 const sessionWorker = {
@@ -186,11 +187,49 @@ async function printScheduled(): Promise<void> {
   const rates = [
     { heading: 'A hold every 100 s', perSecond: 0.01, count: 200 },
     { heading: '10 holds a second', perSecond: 10, count: 1_000 },
+    { heading: '10 holds a second, ten times as many', perSecond: 10, count: 10_000 },
   ];
   for (const { heading, perSecond, count } of rates)
     await printTable([heading, ...billHeadings], timers, async (timer) =>
       billCells(await measureHoldPrice(timer, perSecond, count)),
     );
+}
+
+async function printTasks(): Promise<void> {
+  const rate = async (name: string, count: number) =>
+    Math.round((await measureTasks(name, count)).perSecond);
+  const atOnce = async (name: string, count: number) =>
+    (await measureTasks(name, count, 15_000)).atOnce;
+  const slowestPut = async (name: string, count: number) =>
+    `${(await measureTasks(name, count, 10_000)).slowestPutMs} ms`;
+  const rows = [
+    { name: 'Tasks with one put, a second', measure: rate, task: 'put', count: 200 },
+    { name: 'The same with `concurrency: 128`', measure: rate, task: 'put-wide', count: 2_000 },
+    { name: 'Slow tasks of one function at once', measure: atOnce, task: 'slow', count: 200 },
+    { name: 'The same with `concurrency: 128`', measure: atOnce, task: 'slow-wide', count: 200 },
+    { name: 'Slowest put without tasks', measure: slowestPut, task: 'several', count: 0 },
+    {
+      name: 'Slowest put beside tasks with five slow requests',
+      measure: slowestPut,
+      task: 'several',
+      count: 6,
+    },
+    {
+      name: 'The same with `concurrency: 128`',
+      measure: slowestPut,
+      task: 'several-wide',
+      count: 200,
+    },
+  ];
+  await printTable(
+    ['Measurement', 'Calls', 'Result', 'With ten times as many calls'],
+    rows,
+    async ({ measure, task, count }) => [
+      count,
+      await measure(task, count),
+      await measure(task, 10 * count),
+    ],
+  );
 }
 
 const parts: Record<string, () => Promise<void>> = {
@@ -246,6 +285,7 @@ const parts: Record<string, () => Promise<void>> = {
   rush: printRush,
   booking: printBookings,
   scheduled: printScheduled,
+  tasks: printTasks,
   customers: printCustomers,
   marginal: printMarginal,
   async prices() {

@@ -162,6 +162,15 @@ for (const [name, harm] of Object.entries(mishaps))
     expect([attempts(), await listed(tenant)]).toEqual([Array(6).fill(1), []]);
   });
 
+withCalls('a lost batch is not followed by another for the same object', async (tenant) => {
+  tenant.members.taskObjects.losesBatch = firstTimes(1);
+  tenant.members.taskObjects.alarmDelayMs = (name) => (name.endsWith('/0') ? 1 : minute);
+  state.inTask = () => tenant.sleep(5 * second);
+  await scheduleMany(tenant, notify, 2);
+  await tenant.sleep(3 * second);
+  expect(attempts()).toEqual([1]);
+});
+
 withCalls('another object takes over from one whose alarm is late', async (tenant) => {
   tenant.members.taskObjects.alarmDelayMs = (name) => (name.endsWith('/0') ? minute : 1);
   await tenant.db.transaction((tx) => tx.schedule(notify, 'a'));

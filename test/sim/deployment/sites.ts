@@ -46,6 +46,7 @@ import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv, RouterOptions } from '../../../src/router/env.ts';
+import { exchangeTasks } from '../../../src/router/procedures/exchange.ts';
 import { serveProcedure } from '../../../src/router/procedures/route.ts';
 import { rebuildState } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import { nodeHosting } from '../../../src/self-hosted/member/hosting.ts';
@@ -345,6 +346,11 @@ export class Sites extends Deployment {
     group.decodesMessages = false;
     group.hasRoom = this.layout.hasRoom;
     group.overrides = (instance) => this.controlPlaneOf(group, instance);
+    group.taskObjects.send = ({ slot, meter }, report) => {
+      const site = this.siteOf(id, slot);
+      const env = this.envAt(site, () => meter);
+      return running.run(this.processAt(site), exchangeTasks, env, id as TenantId, report);
+    };
     this.onNewGroup(group);
     return group;
   }

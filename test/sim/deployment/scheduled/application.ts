@@ -17,6 +17,7 @@ import { baseRulesVersion } from '../../../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../../../src/node-do/platform.ts';
 import { Listing } from '../../../../src/router/procedures/listing.ts';
 import type { Cluster, Instance } from '../../cluster.ts';
+import { TaskInstance } from '../../task-objects.ts';
 import { type Run, Violation } from '../run.ts';
 import { expected } from '../transactions/attempts.ts';
 import { checkTaskStart, type Started, type Step, type Target, type TaskRun } from './checker.ts';
@@ -25,7 +26,14 @@ export const receipts = 'done/';
 
 /** The functions `doomed…` have only the behaviors that never succeed. */
 const passing = ['succeeds', 'succeeds', 'throws once', 'schedules'] as const;
-const failing = ['throws', 'throws for good', 'crashes', 'hangs', 'ignores its signal'] as const;
+const failing = [
+  'throws',
+  'returns an error',
+  'throws for good',
+  'crashes',
+  'hangs',
+  'ignores its signal',
+] as const;
 
 export interface Input {
   readonly call: number;
@@ -59,7 +67,7 @@ export type Version = 'last release' | 'without the functions';
 
 interface Place {
   readonly group: Cluster;
-  readonly instance: Instance;
+  readonly instance: Instance | TaskInstance;
 }
 
 export const targetOf = (name: string, id: string): Target => ({
@@ -84,8 +92,8 @@ export class Application {
   isActive = true;
   /** Whether the doomed functions succeed. */
   isRepaired = false;
-  /** Until this time, a task that has ignored its signal may keep its slot, and delay other tasks. */
-  lingersUntilMs = 0;
+  /** The share of the task objects' alarms, batches and reports that are late or lost. */
+  mishapRate = 0;
   private readonly run: Run;
   private readonly functions: Record<string, Schedulable<Input>>;
   private readonly works = new Map<number, (tx: Transaction) => Promise<number>>();
@@ -109,7 +117,7 @@ export class Application {
       task(name, (input: Input, context) => this.perform(name, input, context), options);
     this.functions = {
       procedure: procedureOf('procedure'),
-      task: taskOf('task', { timeout: '5s' }),
+      task: taskOf('task', { timeout: '5s', concurrency: run.random.pick([1, 3, 128]) }),
       doomedProcedure: procedureOf('doomedProcedure', doomed),
       doomedTask: taskOf('doomedTask', doomed),
     };
@@ -153,8 +161,7 @@ export class Application {
     if (run.chance(0.3)) {
       const target = shared();
       const found = await tx.scheduled(this.functionOf(target), target.id);
-      // A scheduled procedure still finds its own call, so the read precedes that step too.
-      plan.steps.unshift({ ...target, type: 'read', call: found?.input.call ?? null });
+      plan.steps.push({ ...target, type: 'read', call: found?.input.call ?? null });
     }
     for (let count = random.integer(1, 3); count > 0; count--) {
       const afterMs = random.pick([0, 0, 0, 100, 1_000, 3_000, 10_000, 60_000]);
@@ -167,7 +174,15 @@ export class Application {
         this.schedule(tx, plan, own(anyKind()), random.pick(passing), timing);
       else {
         const everyMs = run.chance(odds.repeats) ? random.pick([7_000, 30_000]) : 0;
-        const options = { ...timing, everyMs, keeps: run.chance(0.3) };
+        // Exact periods have one phase, and may have begun in the past.
+        const onGrid = everyMs > 0 && timing.isExact && run.chance(0.7);
+        const gridMs = -(Date.now() % everyMs) + everyMs * random.pick([-3, 0, 0, 1]);
+        const options = {
+          ...timing,
+          ...(onGrid && { afterMs: gridMs }),
+          everyMs,
+          keeps: run.chance(0.3),
+        };
         this.schedule(tx, plan, shared(), random.pick(passing), options);
       }
     }
@@ -231,10 +246,21 @@ export class Application {
     const { versions, listing } = this;
     group.codeOf = (slot) =>
       versions.get(slot) === 'last release' ? { ...thisCode, rules: baseRulesVersion } : thisCode;
+    const hasMishap = (event: string) => {
+      const isHit = this.mishapRate > 0 && this.run.chance(this.mishapRate);
+      if (isHit) this.run.events.add(event);
+      return isHit;
+    };
+    Object.assign(group.taskObjects, {
+      alarmDelayMs: () => (hasMishap('late alarm') ? this.run.random.pick([1_500, 60_000]) : 1),
+      refuses: () => hasMishap('task object refuses'),
+      losesBatch: () => hasMishap('batch lost'),
+      losesReport: () => hasMishap('report lost'),
+    });
     group.plannerOf = ({ slot }, name) =>
-      versions.has(slot) ? undefined : listing.planners.get(name);
+      versions.get(slot) === 'without the functions' ? undefined : listing.planners.get(name);
     group.functionOf = (instance, name) => {
-      if (versions.has(instance.slot)) return undefined;
+      if (versions.get(instance.slot) === 'without the functions') return undefined;
       const place = { group, instance };
       const listed = listing.functionOf(name, { env: place, open: () => ({ fetch: never }) });
       if (!listed || listed.isTask) return listed;
@@ -266,7 +292,9 @@ export class Application {
     const { run } = this;
     const { tenant: group } = place.group;
     const scheduledAtMs = context.scheduledAt.getTime();
-    const started = { ...targetOf(name, context.id), call, scheduledAtMs, startMs: Date.now() };
+    const { attempt, skippedPeriods } = context;
+    const times = { scheduledAtMs, startMs: Date.now() };
+    const started = { ...targetOf(name, context.id), call, ...times, attempt, skippedPeriods };
     const text = run.log(
       `${group}/${place.instance.slot} starts attempt ${context.attempt} of ${JSON.stringify(started)}`,
     );
@@ -276,15 +304,22 @@ export class Application {
     return started;
   }
 
-  /** Throws or crashes the leader, if that is the call's behavior. Otherwise returns the behavior. */
+  /** Throws or crashes its object, if that is the call's behavior. Otherwise returns the behavior. */
   private async misbehave({ behavior }: Input, { attempt }: CallContext, place: Place) {
     if (this.isRepaired) return 'succeeds';
     this.run.events.add(`a call ${behavior}`);
-    if (behavior === 'throws' || (behavior === 'throws once' && attempt === 1))
+    const isTask = place.instance instanceof TaskInstance;
+    if (behavior === 'returns an error' && isTask) return behavior;
+    if (
+      behavior === 'throws' ||
+      behavior === 'returns an error' ||
+      (behavior === 'throws once' && attempt === 1)
+    )
       throw new Error('planned');
     if (behavior === 'throws for good') throw new NonRetryableError('planned');
     if (behavior !== 'crashes') return behavior;
-    if (!place.instance.isStopped) place.group.stop(place.instance.slot, 'crash');
+    if (place.instance instanceof TaskInstance) place.instance.stop();
+    else if (!place.instance.isStopped) place.group.stop(place.instance.slot, 'crash');
     return never();
   }
 
@@ -300,7 +335,7 @@ export class Application {
   }
 
   /** A task outlives its instance until its signal is aborted, as it can in an object that has been superseded. */
-  private async perform(name: string, input: Input, context: TaskContext): Promise<void> {
+  private async perform(name: string, input: Input, context: TaskContext): Promise<unknown> {
     const { run } = this;
     const { signal, idempotencyKey, tenant } = context;
     const place: Place = Object(context.env);
@@ -321,6 +356,7 @@ export class Application {
     const work = async () => {
       const behavior = await this.misbehave(input, context, place);
       if (behavior === 'hangs' || behavior === 'ignores its signal') await never();
+      if (behavior === 'returns an error') return false;
       for (const _ of ['first fetch', 'second fetch']) {
         if (!instance.isStopped && !run.hasNodes) group.countCall(instance.meter, 'external');
         await run.fleet.sleep(run.random.pick([10, 100, 1_500]));
@@ -337,11 +373,8 @@ export class Application {
     } finally {
       record.endMs = Date.now();
     }
-    if (input.behavior === 'crashes' && !this.isRepaired) await never();
-    if (input.behavior !== 'ignores its signal' || this.isRepaired) return;
-    // The claim ends five seconds after the signal.
-    this.lingersUntilMs = Date.now() + 305_000;
-    await never();
+    if (record.hasSucceeded) return undefined;
+    return input.behavior === 'ignores its signal' ? never() : new Error('planned');
   }
 }
 

@@ -25,6 +25,8 @@ export interface Started extends Target {
   readonly call: number;
   readonly scheduledAtMs: number;
   readonly startMs: number;
+  readonly attempt: number;
+  readonly skippedPeriods: number;
 }
 
 export type Step =
@@ -130,6 +132,7 @@ export class Model {
         ensure(first?.call === step.call, 'a procedure has committed without its call', step);
         this.checkTime(step, first);
         ensure(this.periods.get(step.call) !== step.scheduledAtMs, 'a period has run twice', step);
+        this.checkPeriod(step, first, this.periods.get(step.call));
         this.periods.set(step.call, step.scheduledAtMs);
         if (first.everyMs === 0) this.candidates.delete(nameOf(step));
         break;
@@ -149,7 +152,13 @@ export class Model {
     }
     if (!step.keeps) this.remove(step, commit, 'replaced');
     this.candidates.set(nameOf(step), [...this.candidatesOf(step), step]);
-    this.added.set(step.call, step);
+    // A task that has had an attempt passes its due time on.
+    const mayInherit = step.keeps && step.everyMs === 0 && first !== undefined;
+    const inherited = {
+      earliestMs: Math.min(step.earliestMs, commit.plannedAtMs, first?.earliestMs ?? 0),
+      isExact: false,
+    };
+    this.added.set(step.call, mayInherit ? { ...step, ...inherited } : step);
     this.lastAddedAtMs.set(nameOf(step), commit.plannedAtMs);
   }
 
@@ -165,6 +174,11 @@ export class Model {
     const added = this.added.get(run.call);
     ensure(added, 'a task has run without its call', run);
     this.checkTime(run, added);
+    const isEarlier = (other: TaskRun) =>
+      other.call === run.call &&
+      other.group === run.group &&
+      other.scheduledAtMs < run.scheduledAtMs;
+    this.checkPeriod(run, added, this.taskRuns.findLast(isEarlier)?.scheduledAtMs);
     const removedByMs = this.removedByMs.get(run.call) ?? Infinity;
     if (run.endMs > removedByMs) this.events.add('running task removed');
     if (run.startMs <= removedByMs) return;
@@ -184,6 +198,22 @@ export class Model {
     ensure(!isExact || offsetMs === 0, 'a call has drifted', run);
     if (everyMs > 0 && scheduledAtMs >= earliestMs + everyMs)
       this.events.add(`${kindOf(run)} repeated`);
+  }
+
+  /** Periods that have passed are skipped, and counted. `lastMs` is the call's last period that has run. */
+  private checkPeriod(run: Started, { everyMs, earliestMs }: Added, lastMs?: number): void {
+    if (everyMs === 0) return;
+    const { scheduledAtMs, skippedPeriods, startMs, attempt } = run;
+    if (skippedPeriods > 0) this.events.add(`${kindOf(run)} skipped periods`);
+    if (lastMs !== undefined)
+      ensure(
+        scheduledAtMs - lastMs === (skippedPeriods + 1) * everyMs,
+        'a period has vanished',
+        run,
+      );
+    // Under rules 21, a call may start with a period that is long past.
+    const isFresh = startMs < scheduledAtMs + everyMs + lateStartMsMax;
+    ensure(isFresh || attempt > 1 || scheduledAtMs === earliestMs, 'a past period has run', run);
   }
 
   /** A task has ended if a run has succeeded that began after the last `tx.schedule` for its ID, even one with `keep`. */

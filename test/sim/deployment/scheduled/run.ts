@@ -92,11 +92,16 @@ class Scenario {
     const hasMixedVersions = run.chance(0.3);
     if (hasMixedVersions) await changeVersion();
     const background = [
-      repeat(6_000, { ...outages, 'leader cut off': { weight: 6, run: cutOffLeader } }),
+      repeat(6_000, {
+        ...outages,
+        'leader cut off': { weight: 6, run: cutOffLeader },
+        'task objects crash': { weight: 3, run: crashTaskObjects },
+      }),
       run.chance(0.6) && repeat(20_000, this.changes),
       hasMixedVersions && repeat(15_000, { deployment: { weight: 1, run: changeVersion } }),
     ];
     const lossRate = random.pick([0, 0.03, 0.15]);
+    application.mishapRate = random.pick([0, 0.05, 0.2]);
     const clients = Array.from({ length: random.integer(2, 3) }, async () => {
       for (let count = 0; count < 8; count++) {
         const db = application.clientOf(name, lossRate);
@@ -112,6 +117,7 @@ class Scenario {
     });
     await Promise.all(clients);
     [isRunning, application.isActive] = [false, false];
+    application.mishapRate = 0;
     await Promise.all(background);
     await run.finishBackground();
     for (const slot of [...application.versions.keys()]) this.changeVersion(slot);
@@ -123,7 +129,7 @@ class Scenario {
     const { resize, move, 'change replicas': changeReplicas } = operations;
     const suspend = async () => {
       await patch(run, name, { state: 'suspended' });
-      await run.fleet.sleep(run.random.pick([1_000, 20_000]));
+      await run.fleet.sleep(run.random.pick([1_000, 20_000, 70_000]));
       await patch(run, name, { state: 'active' });
     };
     const restore = async () => {
@@ -174,7 +180,10 @@ class Scenario {
       affects: (_: string, ...ends: { site: number }[]) => ends.some((end) => end.site === site),
     };
     fleet.blocks.add(block);
-    for (const [group, slot] of fleet.slotsAt(site)) group.stop(slot, 'crash');
+    for (const [group, slot] of fleet.slotsAt(site)) {
+      group.stop(slot, 'crash');
+      group.taskObjects.stop(slot);
+    }
     await work();
     fleet.blocks.delete(block);
     run.log(`site ${site} is back`);
@@ -201,10 +210,7 @@ class Scenario {
       }
       const stored = observer.storedIn(id);
       const waiting = stored.filter(({ isSetAside }) => !isSetAside);
-      const late = waiting.find(({ dueMs, isTask }) => {
-        const slotAtMs = isTask ? this.application.lingersUntilMs : 0;
-        return Math.max(dueMs, sinceMs, slotAtMs) + graceMs < Date.now();
-      });
+      const late = waiting.find(({ dueMs }) => Math.max(dueMs, sinceMs) + graceMs < Date.now());
       if (late) throw new Violation(run.log(`a call does not run: ${JSON.stringify(late)}`));
       const failed = stored.find((one) => one.isSetAside && !one.function.startsWith('doomed'));
       if (failed) throw new Violation(`a sound call was set aside: ${JSON.stringify(failed)}`);
@@ -316,6 +322,7 @@ class Scenario {
     for (const name of names) {
       const group = groupOf(run, name);
       const slots = slotsOf(group);
+      if (group.taskObjects.resets.length > 0) run.events.add('task object reset');
       for (const { place, running } of membersOf(group)) {
         const { isEmpty, hasFailed, heads, runs } = running.machine.calls;
         const isClean = isEmpty && !hasFailed && heads.length + runs.size === 0;
@@ -326,7 +333,12 @@ class Scenario {
   }
 }
 
-/** The old leader continues its tasks, while the others elect a new one. */
+/** The tasks continue until their signals are aborted, but nobody reports them. */
+async function crashTaskObjects(run: Run, name: string): Promise<void> {
+  groupOf(run, name).taskObjects.stop();
+}
+
+/** The old leader's tasks continue, while the others elect a new one. */
 function cutOffLeader(run: Run, name: string): Promise<void> {
   const group = groupOf(run, name);
   return during(run, members(run, group, [leaderOf(group) ?? 1], 'peers'));

@@ -19,6 +19,8 @@ test('rule 27: simulated calls run as promised', { tags: 'long', timeout: 300_00
     ...['transaction committed', 'procedure committed', 'read a call', 'read no call'],
     ...['unknown, and committed', 'unknown, and not applied', 'not-ready, not-applied'],
     ...['a call throws', 'a call crashes', 'a call hangs', 'a call ignores its signal'],
+    ...['late alarm', 'batch lost', 'report lost', 'task objects crash', 'task object reset'],
+    ...['procedure skipped periods', 'task skipped periods'],
     ...['task ran again after a success', 'running task removed', 'failed call retried'],
     ...['resize', 'suspend', 'restored in place', 'clone resumed', 'region lost'],
     ...['eviction', 'hanging tasks', 'alarms dropped before a request'].map(wokeDespite),
@@ -35,10 +37,10 @@ const add = (target: typeof task, call: number, more: Partial<Added> = {}): Step
   return { ...target, type: 'add', call, ...timing, ...more };
 };
 const ran = (call: number, scheduledAtMs = 10, startMs = scheduledAtMs): Step => {
-  return { ...procedure, type: 'run', call, scheduledAtMs, startMs };
+  return { ...procedure, type: 'run', call, scheduledAtMs, startMs, attempt: 1, skippedPeriods: 0 };
 };
 const taskRun = (call: number, startMs: number, more: Partial<TaskRun> = {}): TaskRun => {
-  const times = { scheduledAtMs: 10, startMs, endMs: startMs + 5 };
+  const times = { scheduledAtMs: 10, startMs, endMs: startMs + 5, attempt: 1, skippedPeriods: 0 };
   const idempotencyKey = String(call);
   return { ...task, call, group: 'g', idempotencyKey, hasSucceeded: true, ...times, ...more };
 };
@@ -53,6 +55,8 @@ test.for<[string, Step[], TaskRun[]?]>([
   ['without its call', [], [taskRun(1, 10)]],
   ['run early', [add(procedure, 1), ran(1, 10, 9)]],
   ['run twice', [repeating, ran(1), ran(1)]],
+  ['has vanished', [repeating, ran(1), ran(1, 30)]],
+  ['past period', [repeating, ran(1), ran(1, 20, 20_000)]],
   ['drifted', [repeating, ran(1), ran(1, 21)]],
   ['wrong read', [add(procedure, 1), { ...procedure, type: 'read', call: null }]],
   ['is lost', [add(procedure, 1)]],
