@@ -10,11 +10,13 @@ export interface TaskBindings {
   DONE(): void;
 }
 
+const bindingsOf = (env: object) => env as TaskBindings;
+
 const works = {
   put: ({ db, id }: TaskContext) => db.put(`done/${id}`, 1),
-  slow: ({ env, signal }: TaskContext) => (env as TaskBindings).REQUEST(20_000, signal),
+  slow: ({ env, signal }: TaskContext) => bindingsOf(env).REQUEST(20_000, signal),
   several: ({ env, signal }: TaskContext) =>
-    Promise.all(Array.from({ length: 5 }, () => (env as TaskBindings).REQUEST(4_000, signal))),
+    Promise.all(Array.from({ length: 5 }, () => bindingsOf(env).REQUEST(4_000, signal))),
 };
 
 /** Each kind has a function with the default concurrency, and one with the highest. */
@@ -22,7 +24,7 @@ const tasks = new Map(
   Object.entries(works).flatMap(([kind, work]) => {
     const run = async (_: undefined, context: TaskContext) => {
       await work(context);
-      (context.env as TaskBindings).DONE();
+      bindingsOf(context.env).DONE();
     };
     return [
       [kind, task(kind, run)],

@@ -63,7 +63,7 @@ export class FullTenant {
     // While the alarm is raised, the gate refuses everything that adds data.
     if (member.machine.alarms.isRaised(AlarmType.NOSPACE)) return true;
     const bytes = bytesOfSchedule(commit);
-    const pending = reserved.values().reduce((sum, each) => sum + each, 0);
+    const pending = [...reserved.values()].reduce((sum, each) => sum + each, 0);
     const isCrowded = bytes > 0 && pending > unmeasuredBytes;
     if (isCrowded && member.stateBytes + pending + bytes > quotaBytesOf(member, this.platform))
       return false;

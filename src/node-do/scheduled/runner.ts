@@ -133,8 +133,8 @@ export class CallRunner {
     const { machine, isStopped } = member;
     // No earlier claim can commit after this one.
     if (outcome?.type === 'applied' && this.unstarted.size > 0) {
-      const tokens = machine.calls.runs.values().map(({ token }) => token);
-      this.unstarted = this.unstarted.intersection(new Set(tokens));
+      const tokens = Array.from(machine.calls.runs.values(), ({ token }) => token);
+      this.unstarted = new Set(tokens.filter((token) => this.unstarted.has(token)));
     }
     for (const run of runs) {
       const isClaimed = !isStopped && machine.calls.runs.get(nameOf(run))?.token === run.token;
