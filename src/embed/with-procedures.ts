@@ -2,7 +2,8 @@
 import type { TaskReport } from '../common/gen/tasks_pb.js';
 import { defaultTenant, isDefaultId, type TenantId } from '../common/protocol/member.ts';
 import type { Planner } from '../common/protocol/procedures.ts';
-import type { Exchanged, ListedFunction } from '../common/protocol/scheduled.ts';
+import type { ListedFunction } from '../common/protocol/scheduled.ts';
+import type { Exchanged } from '../common/protocol/task-objects.ts';
 import { ownEnv } from '../entrypoints/config.ts';
 import { RaftNode } from '../entrypoints/member.ts';
 import { exchangeTasks } from '../router/procedures/exchange.ts';

@@ -4,7 +4,7 @@ import {
   type Exchanged,
   type TaskObjectPath,
   taskObjectPaths,
-} from '../../src/common/protocol/scheduled.ts';
+} from '../../src/common/protocol/task-objects.ts';
 import { TaskObject } from '../../src/node-do/scheduled/tasks/task-object.ts';
 import { ConnectionPool, InvocationMeter } from '../support/platform-limits.ts';
 import type { Cluster } from './cluster.ts';

@@ -57,10 +57,15 @@ export class Slots {
     for (const { function: name } of running) runs.set(name, (runs.get(name) ?? 0) + 1);
     const hasSlot = (lane: Lane) =>
       runsOf(lane) < lane.concurrency && running.length + chosen.length < this.count;
-    const candidates = lanes.filter(hasSlot).flatMap((lane) => {
+    const open = lanes.filter(hasSlot);
+    // A claim that is not applied yet is only in `running`.
+    const taken = new Set(open.length > 0 ? running.map(nameOf) : []);
+    const candidates = open.flatMap((lane) => {
       const recency = [...this.starters].indexOf(lane.head.function);
       const turn = runsOf(lane);
-      return waitingIn(calls, lane, now).map((due, n) => ({ due, lane, turn: turn + n, recency }));
+      return waitingIn(calls, lane, now)
+        .filter((due) => !taken.has(nameOf(due)))
+        .map((due, n) => ({ due, lane, turn: turn + n, recency }));
     });
     candidates.sort(
       (a, b) => a.turn - b.turn || a.recency - b.recency || a.due.dueMs - b.due.dueMs,

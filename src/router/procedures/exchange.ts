@@ -2,7 +2,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { TaskBatchSchema, type TaskReport } from '../../common/gen/tasks_pb.js';
 import type { TenantId } from '../../common/protocol/member.ts';
-import type { Exchanged } from '../../common/protocol/scheduled.ts';
+import type { Exchanged } from '../../common/protocol/task-objects.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import type { ControlEnv } from '../../control/env.ts';
 import { neverFounding } from '../../control/tenants/by-id.ts';

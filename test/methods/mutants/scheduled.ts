@@ -167,8 +167,8 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'an object gets a second batch beside one that was lost',
-    within: 'TaskDispatcher.assign',
-    find: 'supplied.has(instance)',
+    within: 'TaskDispatcher.claimFor',
+    find: 'running.some((run) => run.instance === instance)',
     replace: 'false',
     foundBy: 'a lost batch is not followed by another',
   },

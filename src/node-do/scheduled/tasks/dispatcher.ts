@@ -1,6 +1,6 @@
 /**
- * The leader's part of running tasks (../README.md#task-objects). One commit ends the runs that task objects have
- * reported, and claims their next batches. Each run names its object, so any later leader can continue.
+ * The leader's part of running tasks (../README.md#task-objects). One command ends the runs that a task object has
+ * reported, and claims its next batch. Each run names its object, so any later leader can continue.
  */
 import { create } from '@bufbuild/protobuf';
 import type { CallStep } from '../../../common/gen/schedule_pb.js';
@@ -11,7 +11,7 @@ import {
   type TaskReport,
 } from '../../../common/gen/tasks_pb.js';
 import type { ListedTask } from '../../../common/protocol/scheduled.ts';
-import { type DueCall, nameOf, type Run } from '../../../kv/state/calls.ts';
+import { type CallId, type DueCall, nameOf, type Run } from '../../../kv/state/calls.ts';
 import type { ClockCheck } from '../../leases/clock-check.ts';
 import type { LocalMember, ProposeOutcome, ReadOutcome } from '../../local-member.ts';
 import type { Platform } from '../../platform.ts';
@@ -42,7 +42,8 @@ const slowForMs = 10_000;
 /** The log names a function whose calls wait this long for its `concurrency`. */
 const backlogMs = 1_000;
 
-type RoundOutcome = ProposeOutcome | ReadOutcome;
+type Outcome = ProposeOutcome | ReadOutcome;
+type TaskRun = Pick<Run, 'function' | 'id' | 'token' | 'object' | 'instance'>;
 
 export class TaskDispatcher {
   readonly pool: TaskObjectPool;
@@ -52,10 +53,11 @@ export class TaskDispatcher {
   /** Returns the queues of the tasks that are due, and may start. */
   private readonly dueLanes: () => readonly Lane[];
   private readonly slots = new Slots(tasksMax);
-  /** The reports that the next commit serves. */
-  private next: { reports: TaskReport[]; outcome: Promise<RoundOutcome> } | null = null;
-  private lastRound: Promise<unknown> = Promise.resolve();
-  private rounds = 0;
+  /** The latest report of each instance that is being served. */
+  private readonly served = new Map<string, Promise<unknown>>();
+  /** The runs whose beginning or end is proposed, but perhaps not applied, by their tokens. */
+  private readonly beginning = new Map<string, TaskRun>();
+  private readonly ending = new Set<string>();
   /** From when on each function's tasks may share an object. A function that has not run here is missing. */
   private readonly sharesFrom = new Map<string, number>();
   private readonly loggedBacklogs = new Set<string>();
@@ -75,14 +77,12 @@ export class TaskDispatcher {
   }
 
   get isBusy(): boolean {
-    return this.rounds > 0 || this.pool.isBusy;
+    return this.served.size > 0 || this.pool.isBusy;
   }
 
   /** Wakes objects for the due tasks. Returns the entries that belong to no call. */
   afterTurn(): readonly DueCall[] {
     this.pool.afterTurn();
-    // Until a commit is applied, the state does not show which slots it takes.
-    if (this.rounds > 0) return [];
     const running = this.running;
     const { batches, stray } = this.choose(running);
     this.pool.setDemand(batches.length, objectsOf(batches.length > 0 ? running : []));
@@ -96,32 +96,32 @@ export class TaskDispatcher {
   }
 
   /** A report may arrive several times, and at several leaders. Its instance gets the same batch until it reports that. */
-  async serve(report: TaskReport): Promise<TaskBatch | Exclude<RoundOutcome, 'ready'>> {
-    this.pool.recordArrival(report.object);
-    this.next ??= this.newRound();
-    this.next.reports.push(report);
-    const outcome = await this.next.outcome;
-    return outcome === 'ready' || isCommitted(outcome) ? this.batchOf(report) : outcome;
+  async serve(report: TaskReport): Promise<TaskBatch | Exclude<Outcome, 'ready'>> {
+    const { instance, object } = report;
+    this.pool.recordArrival(object);
+    // A second copy waits for the first, or it would miss that copy's batch.
+    const commit = () => this.commit(report);
+    const committed = Promise.resolve(this.served.get(instance)).then(commit, commit);
+    this.served.set(instance, committed);
+    try {
+      const outcome = await committed;
+      return outcome === 'ready' || isCommitted(outcome) ? this.batchOf(report) : outcome;
+    } finally {
+      if (this.served.get(instance) === committed) this.served.delete(instance);
+      this.member.runEmptyTurn();
+    }
   }
 
-  private get running(): Run[] {
-    return [...this.member.machine.calls.runs.values()].filter(({ untilMs }) => untilMs > 0);
+  /** The tasks' runs as they will be once the pending commands are applied. */
+  private get running(): TaskRun[] {
+    const runs: TaskRun[] = [...this.beginning.values()];
+    for (const run of this.member.machine.calls.runs.values())
+      if (run.untilMs > 0 && !this.beginning.has(run.token) && !this.ending.has(run.token))
+        runs.push(run);
+    return runs;
   }
 
-  private newRound() {
-    const reports: TaskReport[] = [];
-    this.rounds += 1;
-    const outcome = this.lastRound
-      .then(() => this.commit(reports))
-      .finally(() => {
-        this.rounds -= 1;
-        this.member.runEmptyTurn();
-      });
-    this.lastRound = outcome.catch(() => {});
-    return { reports, outcome };
-  }
-
-  private async commit(reports: readonly TaskReport[]): Promise<RoundOutcome> {
+  private async commit(report: TaskReport): Promise<Outcome> {
     const { platform, member, pool } = this;
     const { core, machine } = member;
     const deadline = platform.now() + stepTimeoutMs;
@@ -130,27 +130,25 @@ export class TaskDispatcher {
     const point = isBehind ? await member.readPoint(deadline) : 'ready';
     // A clock that is ahead would run calls early.
     const refused = await this.clockCheck.refusal(deadline);
-    this.next = null;
-    for (const { object } of reports) pool.recordServed(object);
+    pool.recordServed(report.object);
     if (point !== 'ready' || member.isStopped) return point === 'ready' ? 'notLeader' : point;
 
-    const ends = new Map<string, CallStep>();
-    for (const { object, endings } of reports)
-      for (const ending of endings) {
-        const run = machine.calls.runs.get(nameOf(ending));
-        if (run?.token !== ending.token || ends.has(run.token)) continue;
-        ends.set(run.token, this.stepFor(object, run, ending));
-      }
-    const running = this.running.filter(({ token }) => !ends.has(token));
-    const begins = this.assign(refused ? [] : reports, running);
-    const steps = [...ends.values(), ...begins];
+    const steps = report.endings.flatMap((ending) => {
+      const run = machine.calls.runs.get(nameOf(ending));
+      if (run?.token !== ending.token) return [];
+      this.ending.add(run.token);
+      return this.stepFor(report.object, run, ending);
+    });
+    const claimed = refused ? [] : this.claimFor(report);
+    steps.push(...claimed.map(({ step }) => step));
     // Without a commit, only a quorum shows that this member knows all runs.
     const outcome = await (steps.length > 0
       ? proposeSteps(platform, member, steps)
       : member.readPoint(deadline));
+    for (const { token } of report.endings) this.ending.delete(token);
+    for (const { token } of claimed) this.beginning.delete(token);
     if (refused || !isCommitted(outcome))
-      for (const { object } of reports)
-        pool.recordMiss(object, 'the tenant cannot commit its claims');
+      pool.recordMiss(report.object, 'the tenant cannot commit its claims');
     return outcome;
   }
 
@@ -169,32 +167,24 @@ export class TaskDispatcher {
     return endOf(platform, claim, listed, { type, error } as Ending);
   }
 
-  /** Returns the steps that claim a batch for each object that wants one. Other objects are woken for the rest. */
-  private assign(reports: readonly TaskReport[], running: readonly Run[]): CallStep[] {
-    const { platform } = this;
+  /** Returns the steps that claim the instance's next batch, unless it has one that it has not received. */
+  private claimFor({ object, instance, wantsBatch }: TaskReport) {
+    const { platform, running } = this;
+    if (!wantsBatch || running.some((run) => run.instance === instance)) return [];
     const begunMs = platform.wallTime();
-    const { batches } = this.choose(running);
-    const occupied = objectsOf(running);
-    const supplied = new Set(running.map(({ instance }) => instance));
-    const steps: CallStep[] = [];
-    for (const { object, instance, wantsBatch } of reports) {
-      if (!wantsBatch || supplied.has(instance)) continue;
-      supplied.add(instance);
-      for (const chosen of batches.shift() ?? []) {
-        const { timeoutMs } = platform.functionOf(chosen.function) as ListedTask;
-        const untilMs = begunMs + timeoutMs + claimMarginMs;
-        const token = platform.randomId();
-        steps.push(stepBeginning(chosen, { token, untilMs, begunMs, object, instance }));
-        this.slots.recordStart(chosen);
-        occupied.add(object);
-      }
-    }
-    this.pool.setDemand(batches.length, occupied);
-    return steps;
+    const [batch = []] = this.choose(running).batches;
+    return batch.map((chosen) => {
+      const { timeoutMs } = platform.functionOf(chosen.function) as ListedTask;
+      const untilMs = begunMs + timeoutMs + claimMarginMs;
+      const run = { token: platform.randomId(), untilMs, begunMs, object, instance };
+      this.slots.recordStart(chosen);
+      this.beginning.set(run.token, { function: chosen.function, id: chosen.id, ...run });
+      return { token: run.token, step: stepBeginning(chosen, run) };
+    });
   }
 
   /** A task shares an object only with quick ones of its function, because neighbors share six connections. */
-  private choose(running: readonly Run[]) {
+  private choose(running: readonly TaskRun[]) {
     const { platform } = this;
     const [lanes, now] = [this.dueLanes(), platform.wallTime()];
     const { chosen, stray } = this.slots.choose(this.member.machine.calls, lanes, running, now);
@@ -212,7 +202,7 @@ export class TaskDispatcher {
     return { batches, stray };
   }
 
-  private logBacklog(lane: Lane, running: readonly (Run | Chosen)[], now: number): void {
+  private logBacklog(lane: Lane, running: readonly CallId[], now: number): void {
     const { function: name, dueMs } = lane.head;
     if (dueMs > now - backlogMs || this.loggedBacklogs.has(name)) return;
     const ids = new Set(running.flatMap((run) => (run.function === name ? run.id : [])));
@@ -230,7 +220,7 @@ export class TaskDispatcher {
     const { machine } = this.member;
     const isNew = (run: Run) =>
       run.instance === instance && !endings.some(({ token }) => token === run.token);
-    const tasks = (wantsBatch ? this.running.filter(isNew) : []).map((run) => {
+    const tasks = (wantsBatch ? [...machine.calls.runs.values()].filter(isNew) : []).map((run) => {
       const claim = claimOf(machine.calls, run);
       if (claim) logStart(platform, claim);
       const attempt = claim && {
@@ -243,9 +233,9 @@ export class TaskDispatcher {
   }
 }
 
-const objectsOf = (runs: readonly Run[]) => new Set(runs.map(({ object }) => object));
+const objectsOf = (runs: readonly TaskRun[]) => new Set(runs.map(({ object }) => object));
 
-function isCommitted(outcome: RoundOutcome): boolean {
+function isCommitted(outcome: Outcome): boolean {
   if (typeof outcome === 'string') return outcome === 'ready';
   return outcome.type === 'applied' && outcome.result.ok;
 }

@@ -1,5 +1,5 @@
 /** The leader's calls to task objects. It wakes as many as there are batches, and avoids those that let it down. */
-import { taskObjectName } from '../../../common/protocol/scheduled.ts';
+import { taskObjectName } from '../../../common/protocol/task-objects.ts';
 import type { LocalMember } from '../../local-member.ts';
 import type { Platform } from '../../platform.ts';
 
@@ -9,6 +9,8 @@ const callsMax = 2;
 const callTimeoutMs = 5_000;
 /** If an object has not asked for a batch after this time, its alarm is late, and the leader wakes another. */
 const arrivalMs = 1_000;
+/** With this pause, the first reports show whether a function is quick before each of its calls has an object. */
+const wakePauseMs = 10;
 const avoidMs = 60_000;
 /** The number of names that a slot has for its objects. Few are ever used. */
 const namesMax = 1_024;
@@ -103,6 +105,7 @@ export class TaskObjectPool {
       this.calls += 1;
       const end = () => {
         this.calls -= 1;
+        // The turn brings the demand up to date.
         this.member.runEmptyTurn();
         this.callNext();
       };
@@ -128,7 +131,8 @@ export class TaskObjectPool {
     expected.set(object, unanswered);
     return platform
       .callTaskObject(object, 'wake', callTimeoutMs)
-      .then(wokenAt, (error) => this.recordMiss(object, String(error)));
+      .then(wokenAt, (error) => this.recordMiss(object, String(error)))
+      .then(() => (expected.size < this.demand ? platform.yieldTurn(wakePauseMs) : undefined));
   }
 
   /**

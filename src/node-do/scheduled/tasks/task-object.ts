@@ -15,7 +15,7 @@ import {
   TaskReportSchema,
 } from '../../../common/gen/tasks_pb.js';
 import { unknownPathResponse } from '../../../common/protocol/encoding/short-messages.ts';
-import { type Exchanged, taskObjectPaths } from '../../../common/protocol/scheduled.ts';
+import { type Exchanged, taskObjectPaths } from '../../../common/protocol/task-objects.ts';
 import type { Call } from '../../../kv/state/calls.ts';
 import type { Platform } from '../../platform.ts';
 import { type Ending, isFailure } from '../endings.ts';

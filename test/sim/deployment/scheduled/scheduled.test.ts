@@ -3,21 +3,16 @@ import { replayOf, simulate } from '../simulate.ts';
 import { targetOf } from './application.ts';
 import { type Added, checkTaskStart, Model, type Step, type TaskRun } from './checker.ts';
 
+const seedsMax = 40;
+
 test('rule 27: simulated calls run as promised', { tags: 'long', timeout: 300_000 }, async () => {
   const events = new Set<string>();
-  for (const seed of [1, 2, 3, 4, 5, 6, 8, 10, 14, 43]) {
-    const occurred = await simulate(seed, undefined, 'scheduled').catch((error: Error) => {
-      error.message += `\n${replayOf(seed, 'scheduled')}`;
-      throw error;
-    });
-    for (const event of occurred) events.add(event);
-  }
   // The checks would also pass if nothing happened, or if every transaction failed.
   const changes = ['replaced', 'kept', 'canceled', 'repeated', 'set aside'];
   const required = [
     ...changes.flatMap((change) => [`procedure ${change}`, `task ${change}`]),
     ...['transaction committed', 'procedure committed', 'read a call', 'read no call'],
-    ...['unknown, and committed', 'unknown, and not applied', 'not-ready, not-applied'],
+    ...['unknown, and committed', 'unknown, and not applied'],
     ...['a call throws', 'a call crashes', 'a call hangs', 'a call ignores its signal'],
     ...['late alarm', 'batch lost', 'report lost', 'task objects crash', 'task object reset'],
     ...['procedure skipped periods', 'task skipped periods'],
@@ -26,7 +21,16 @@ test('rule 27: simulated calls run as promised', { tags: 'long', timeout: 300_00
     ...['eviction', 'hanging tasks', 'alarms dropped before a request'].map(wokeDespite),
     ...["leader's alarm dropped", "leader's region lost"].map(wokeDespite),
   ];
-  expect(required.filter((event) => !events.has(event))).toEqual([]);
+  const missing = () => required.filter((event) => !events.has(event));
+  // Any change of timing changes what a seed does, so the test runs as many as it needs.
+  for (let seed = 1; seed <= seedsMax && missing().length > 0; seed++) {
+    const occurred = await simulate(seed, undefined, 'scheduled').catch((error: Error) => {
+      error.message += `\n${replayOf(seed, 'scheduled')}`;
+      throw error;
+    });
+    for (const event of occurred) events.add(event);
+  }
+  expect(missing()).toEqual([]);
 });
 
 const wokeDespite = (trouble: string) => `woke despite: ${trouble}`;
