@@ -31,6 +31,7 @@ test('lists, retries and cancels calls', async () => {
   const { out } = await quorate('scheduled list --failed');
   expect(out.split('\n')).toHaveLength(4);
   expect(out).toMatch(/^send +a +task +failed +- +1 +\{"to":"ann"\} +".*gone\\n\\u001b\[2J"$/m);
+  expect((await quorate('scheduled list --failing')).out).toBe(out);
   expect(JSON.parse((await quorate('scheduled --function mark --json')).out)).toMatchObject({
     calls: [{ id: 'later', state: 'waiting' }],
     held: 'none',

@@ -49,8 +49,10 @@ describe.skipIf(isBrowserMissing)('the page of scheduled calls', () => {
       await button(page, 'Reveal').click();
       await page.getByText('hunter2').waitFor();
 
-      await button(page, 'Failed').click();
+      await button(page, 'With errors').click();
       await row('digest').waitFor({ state: 'detached' });
+      await row('order-7').waitFor();
+      await button(page, 'Failed').click();
       await button(page, 'Retry').click();
       await page.getByText('There are no failed calls.').waitFor();
       await button(page, 'All').click();
