@@ -362,7 +362,7 @@ withCalls(
   'a task that crashes its isolate interrupts each other task twice at most',
   async (tenant) => {
     state.inTask = async (input) => {
-      await tenant.sleep(input === 'crashes' ? 100 : 20 * second);
+      await tenant.sleep(input === 'crashes' ? 10 * second : 20 * second);
       if (input === 'crashes') tenant.members.taskObjects.stop();
     };
     await tenant.db.transaction((tx) => {

@@ -227,7 +227,7 @@ const bugs: readonly Mutant[] = [
     bug: 'the tasks of a deleted tenant continue',
     within: 'ScheduledCalls.afterTurn',
     find: 'this.tasks.abortAll()',
-    replace: '{}',
+    replace: 'void 0',
     foundBy: 'deleting the tenant aborts its tasks',
   },
   {
