@@ -22,6 +22,13 @@ describe.each(['0.13.0'])('the scheduled calls of %s', (version) => {
   const { files, snapshot, recordedAtMs, calls, results }: ScheduledDeployment = JSON.parse(
     releasedText(`scheduled-${version}.json`),
   );
+  /** A repeating call that has failed is listed with its failed period. The release showed the next one. */
+  const listed = (tenant: string) =>
+    (calls[tenant] ?? []).map((call): typeof call => {
+      if (call.state !== 'failed' || !call.everyMs) return call;
+      const failedAtMs = Date.parse(String(call.scheduledAt)) - Number(call.everyMs);
+      return { ...call, scheduledAt: new Date(failedAtMs).toJSON() };
+    });
   let dataDir: string;
 
   beforeEach(() => {
@@ -39,7 +46,7 @@ describe.each(['0.13.0'])('the scheduled calls of %s', (version) => {
     const worker = () => workerAt(recordedAtMs, plain);
     await withServer({ dataDir, env: variables, worker }, async ({ url }) => {
       for (const tenant of tenants)
-        expect(await callsOf(open(url, tenant)), tenant).toMatchObject(calls[tenant] as object);
+        expect(await callsOf(open(url, tenant)), tenant).toMatchObject(listed(tenant));
 
       const restored = await fetch(`${url}/t/restored/v1/restore`, {
         method: 'POST',
@@ -47,8 +54,8 @@ describe.each(['0.13.0'])('the scheduled calls of %s', (version) => {
         body: Uint8Array.fromBase64(snapshot),
       });
       expect(restored.status, await restored.text()).toBe(201);
-      const withoutStates = calls.shop?.map(({ state: _, ...call }) => call);
-      expect(await callsOf(open(url, 'restored'))).toMatchObject(withoutStates as object);
+      const withoutStates = listed('shop').map(({ state: _, ...call }) => call);
+      expect(await callsOf(open(url, 'restored'))).toMatchObject(withoutStates);
     });
   });
 
