@@ -16,7 +16,7 @@ import type { Component } from '../component.ts';
 import type { ClockCheck } from '../leases/clock-check.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
-import { frontOf, type Lane } from './choice.ts';
+import { frontOf, type Lane, waitingIn } from './choice.ts';
 import { heldIn, isHeld } from './home.ts';
 import { CallRunner, procedureConcurrency } from './runner.ts';
 import { claimMarginMs } from './tasks/attempt.ts';
@@ -27,7 +27,7 @@ const graceMs = 3_000;
 const gridMs = 4_000;
 const checkIntervalMaxMs = 3_600_000;
 const findTimeoutMs = 10_000;
-/** A call that has been due for this long needs attention. That is longer than any attempt. */
+/** A call that has waited for this long needs attention. That is longer than any attempt. */
 const overdueMs = 600_000;
 /** After a suspension or a restore, the leader has this long to catch up before it reports overdue calls. */
 const catchUpMs = 60_000;
@@ -43,7 +43,7 @@ export class ScheduledCalls implements Component {
   /** The functions that the log has named as missing. */
   private readonly unlisted = new Set<string>();
   private hasHadTurn = false;
-  /** When the runner last had nothing to do. */
+  /** When no call was last being started or run. */
   private idleAt: number;
 
   constructor(platform: Platform, member: LocalMember, clockCheck: ClockCheck) {
@@ -76,13 +76,28 @@ export class ScheduledCalls implements Component {
   get problems(): readonly CallProblem[] {
     const { machine } = this.member;
     if (!this.isOpen) return noProblems;
-    const isCatchingUp = this.isBusy && this.platform.now() - this.idleAt < catchUpMs;
     const applies = {
       'failed-calls': machine.calls.hasFailed,
       'held-calls': heldIn(this.platform, machine) !== 'none',
-      'overdue-calls': this.lateMs >= overdueMs && !isCatchingUp,
+      'overdue-calls': this.hasOverdue,
     };
     return callProblems.filter((problem) => applies[problem]);
+  }
+
+  private get hasOverdue(): boolean {
+    const { platform, member } = this;
+    if (this.isWorking && platform.now() - this.idleAt < catchUpMs) return false;
+    const sinceMs = platform.wallTime() - overdueMs;
+    const waits = (head: DueCall) =>
+      waitingIn(member.machine.calls, this.laneOf(head), sinceMs).length > 0;
+    return this.heads.some((head) => head.dueMs <= sinceMs && waits(head));
+  }
+
+  /** The leader may be idle while a task object starts or runs its tasks. */
+  private get isWorking(): boolean {
+    return (
+      this.isBusy || this.tasks.pool.wakeAt !== null || this.member.machine.calls.runs.size > 0
+    );
   }
 
   /** When the alarm must fire, or null if no call needs it. */
@@ -131,9 +146,12 @@ export class ScheduledCalls implements Component {
 
   afterTurn(): void {
     const { core, machine } = this.member;
+    const isFirstTurn = !this.hasHadTurn;
     this.hasHadTurn = true;
     if (!machine.calls.home) return;
-    if (!this.isBusy) this.idleAt = this.platform.now();
+    if (!this.isWorking) this.idleAt = this.platform.now();
+    // A leader sleeps between the reports of slow tasks, and must not take each wake for the start of their backlog.
+    else if (isFirstTurn && !this.isBusy) this.idleAt = -Infinity;
     const stray = this.tasks.afterTurn();
     if (core.role !== 'leader') return;
     if (machine.settings.closed === 'TenantDeleted') this.tasks.abortAll();

@@ -203,6 +203,30 @@ withCalls('a leader that reaches no task object backs off, and reports that', as
   expect(attempts()).toEqual([1]);
 });
 
+withCalls(
+  'a late task is not overdue once it runs, but a backlog of slow ones is',
+  async (tenant) => {
+    const { members } = tenant;
+    const seen = async (ms: number) => {
+      const problems = new Set<unknown>();
+      for (const untilMs = Date.now() + ms; Date.now() < untilMs; members.evictIdle()) {
+        await tenant.sleep(5 * second);
+        await tenant.db.get('any');
+        for (const problem of problemsOf(tenant) ?? []) problems.add(problem);
+      }
+      return [...problems];
+    };
+    state.inTask = () => tenant.sleep(20 * second);
+    await tenant.db.transaction((tx) => tx.schedule(notify, 'a', { after: '1m' }));
+    await tenant.request('PATCH', '/admin/tenants/default', { state: 'suspended' });
+    await tenant.sleep(hour);
+    await tenant.request('PATCH', '/admin/tenants/default', { state: 'active' });
+    expect(await seen(minute)).toEqual([]);
+    await scheduleMany(tenant, notify, 120);
+    expect(await seen(11 * minute)).toEqual(['overdue-calls']);
+  },
+);
+
 withCalls('a long task keeps its object from being evicted', async (tenant) => {
   state.inTask = () => tenant.sleep(4 * minute);
   await tenant.db.transaction((tx) => tx.schedule(wide, 'a'));

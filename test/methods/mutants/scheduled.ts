@@ -680,6 +680,13 @@ const bugs: readonly Mutant[] = [
     replace: 'false',
     foundBy: 'while a failure commits',
   },
+  {
+    bug: 'a leader that sleeps between slow tasks never reports their backlog',
+    within: 'ScheduledCalls.afterTurn',
+    find: 'isFirstTurn && !this.isBusy',
+    replace: 'false',
+    foundBy: 'but a backlog of slow ones is',
+  },
 ];
 
 export const scheduledMutants: readonly Mutant[] = bugs.map((mutant) => ({
