@@ -6,7 +6,7 @@ import type { MemberReply } from '../../common/gen/member_pb.js';
 import { incrementsOf } from '../../common/keys/increments.ts';
 import { needsNewRules } from '../../kv/commands/call-states.ts';
 import { innermost } from '../../kv/commands/table.ts';
-import { callStatesRulesVersion, scheduleRulesVersion } from '../../kv/common/rules-versions.ts';
+import { callStatesRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
 import { homeHere } from '../scheduled/home.ts';
@@ -28,20 +28,9 @@ export async function admitCalls(
   // A resend gets its first response, even if a deployment has removed the function since.
   if (unlisted && !machine.hasStoredResult(fromBinary(CommandSchema, data)))
     return failure('FunctionUnlisted', false, `the function is ${unlisted.function}`);
-  if (member.rules < scheduleRulesVersion) {
-    // A leader that has just woken hears from its followers only once it has work for them.
-    await member.readPoint(deadline);
-    if (!(await member.mayWriteRules(scheduleRulesVersion, deadline))) {
-      const members = member.slotsWithout(scheduleRulesVersion).map((slot) => `member ${slot}`);
-      return failure(
-        'SchedulingUnsupported',
-        false,
-        `check ${members.join(' and ') || 'the leader'}`,
-      );
-    }
-  }
   const isAdding = request.calls.some(({ action }) => action.case === 'add');
   if (member.rules < callStatesRulesVersion && wantsNewRules(platform, member, request, isAdding)) {
+    // A leader that has just woken hears from its followers only once it has work for them.
     await member.readPoint(deadline);
     // While a member lacks these rules, the steps have their old effect.
     await member.mayWriteRules(callStatesRulesVersion, deadline);

@@ -89,13 +89,7 @@ async function readPage(
   value: MessageInitShape<typeof ListCallsSchema>,
 ): Promise<CallPage> {
   const read = prepareRead({ case: 'tenant', value: { query: { case: 'listCalls', value } } });
-  try {
-    return (await sendRequest(call, { ...read, mayFallBack: true }, CallPageSchema)).message;
-  } catch (error) {
-    // A leader of 0.12.0 does not know the query, and could not lead if the tenant had calls.
-    if (!(error instanceof Refusal) || error.storeError !== 'NotCapable') throw error;
-    return create(CallPageSchema, { held: 'none' });
-  }
+  return (await sendRequest(call, read, CallPageSchema)).message;
 }
 
 const timeOf = (ms: number) => new Date(ms).toJSON() as string | null;
