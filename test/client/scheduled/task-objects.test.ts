@@ -1,6 +1,11 @@
 /** Tasks run in objects of their own (src/node-do/scheduled/README.md#task-objects). */
 import { expect, test } from 'vitest';
-import { type Schedulable, type TaskContext, task } from '../../../client/index.ts';
+import {
+  NonRetryableError,
+  type Schedulable,
+  type TaskContext,
+  task,
+} from '../../../client/index.ts';
 import type { TaskInstance } from '../../sim/task-objects.ts';
 import { all, timed, type VirtualTenant } from '../transaction/virtual.ts';
 import {
@@ -186,6 +191,19 @@ withCalls('an object that lacks the function gives its task back', async (tenant
   await tenant.db.transaction((tx) => tx.schedule(notify, 'a'));
   await tenant.sleep(500);
   expect(attempts()).toEqual([1]);
+});
+
+withCalls('a leader that no longer lists a task still schedules its handler', async (tenant) => {
+  const { members } = tenant;
+  const { functionOf } = members;
+  state.inTask = () => {
+    members.functionOf = (at, name) =>
+      'name' in at || name !== 'brief' ? functionOf(at, name) : undefined;
+    throw new NonRetryableError('gone');
+  };
+  await tenant.db.transaction((tx) => tx.schedule(brief, 'a'));
+  await tenant.sleep(second);
+  expect(await tenant.numberAt('reports')).toBe(1);
 });
 
 withCalls('a leader that reaches no task object backs off, and reports that', async (tenant) => {

@@ -687,6 +687,13 @@ const bugs: readonly Mutant[] = [
     replace: 'false',
     foundBy: 'but a backlog of slow ones is',
   },
+  {
+    bug: "a leader that lacks a task leaves out the task's handler",
+    within: 'TaskDispatcher.stepFor',
+    find: 'claim, { attempts, timeoutMs, onFailure }',
+    replace: 'claim, platform.functionOf(run.function)',
+    foundBy: 'still schedules its handler',
+  },
 ];
 
 export const scheduledMutants: readonly Mutant[] = bugs.map((mutant) => ({

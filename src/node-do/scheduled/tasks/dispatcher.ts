@@ -152,19 +152,19 @@ export class TaskDispatcher {
     return outcome;
   }
 
-  private stepFor(object: string, run: Run, { type, error, tookMs }: TaskEnding): CallStep {
+  private stepFor(object: string, run: Run, ending: TaskEnding): CallStep {
+    const { type, error, tookMs, attempts, timeoutMs, onFailure } = ending;
     const { platform, pool, sharesFrom } = this;
     const claim = claimOf(this.member.machine.calls, run);
     if (!claim) return stepEnding(run);
-    const listed = platform.functionOf(run.function);
     if (type === 'postponed') pool.recordMiss(object, `it has given ${run.function} back`);
     else {
-      const isQuick = tookMs < Math.min(quickMs, (listed?.timeoutMs ?? 0) / 10);
+      const isQuick = tookMs < Math.min(quickMs, timeoutMs / 10);
       const fromMs = isQuick ? (sharesFrom.get(run.function) ?? 0) : platform.now() + slowForMs;
       sharesFrom.set(run.function, fromMs);
       pool.recordAttempt(object);
     }
-    return endOf(platform, claim, listed, { type, error } as Ending);
+    return endOf(platform, claim, { attempts, timeoutMs, onFailure }, { type, error } as Ending);
   }
 
   /** Returns the steps that claim the instance's next batch, unless it has one that it has not received. */

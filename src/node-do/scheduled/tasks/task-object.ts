@@ -124,8 +124,9 @@ export class TaskObject {
         const { type } = ending;
         const error = isFailure(ending) ? ending.error : '';
         const tookMs = this.platform.now() - sinceMs;
+        const { attempts = 0, timeoutMs = 0, onFailure } = this.platform.functionOf(name) ?? {};
         const fields = { function: name, id, token: run?.token ?? '', type, error, tookMs };
-        endings.push(create(TaskEndingSchema, fields));
+        endings.push(create(TaskEndingSchema, { ...fields, attempts, timeoutMs, onFailure }));
         isPostponed ||= type === 'postponed';
       }),
     );
