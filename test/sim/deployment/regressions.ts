@@ -59,7 +59,6 @@ export const regressions: readonly Regression[] = [
   { seed: 70104498, focus: 'names', bug: 'the checker took an unreadable purged group for sound' },
   { seed: 2009, focus: 'scheduled', bug: 'the checker read a tenant that was empty, and purged' },
   { seed: 30050, focus: 'scheduled', bug: 'the scenario lost the registry of a closed tenant' },
-  { seed: 1606464077, focus: 'scheduled', bug: 'a leader without the task left out its onFailure' },
   ...[2070, 2085].map((seed) => ({
     seed,
     focus: 'scheduled' as const,

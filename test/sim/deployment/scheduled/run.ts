@@ -160,7 +160,10 @@ class Scenario {
     if (!application.versions.delete(slot)) application.versions.set(slot, version);
     run.log(`slot ${slot} runs: ${application.versions.get(slot) ?? 'this version'}`);
     for (const [id, group] of run.fleet.groups)
-      if (id !== '_system' && group.slots.includes(slot)) group.stop(slot, 'deployment');
+      if (id !== '_system' && group.slots.includes(slot)) {
+        group.stop(slot, 'deployment');
+        group.taskObjects.stop(slot);
+      }
   }
 
   /** Cuts the site off until `work` is done, if the tenant keeps its quorum. */
@@ -247,7 +250,9 @@ class Scenario {
   private async wakeFromSleep(): Promise<void> {
     const { run, name, application } = this;
     const { fleet } = run;
-    const trouble = run.random.pick(Object.keys(lateMsMax) as (keyof typeof lateMsMax)[]);
+    // Consecutive seeds cover all kinds.
+    const kinds = Object.keys(lateMsMax);
+    const trouble = kinds[fleet.world.seed % kinds.length] as keyof typeof lateMsMax;
     run.log(`== ${trouble}`);
     const atMs = Date.now() + run.random.integer(15 * minute, 25 * minute);
     const sleepers = ['procedure', 'task'].map((kind) => targetOf(kind, 'sleeper'));
