@@ -9,7 +9,6 @@ import {
   task,
 } from '../../../client/index.ts';
 import { callDepthHeader } from '../../../src/common/protocol/scheduled.ts';
-import { kinds } from '../../../src/kv/state/records.ts';
 import { Listing } from '../../../src/router/procedures/listing.ts';
 import { runningMemberOf } from '../../sim/deployment/sites.ts';
 import { type VirtualTenant, virtual } from '../transaction/virtual.ts';
@@ -99,9 +98,12 @@ export const problemsOf = (tenant: VirtualTenant) =>
   memberAt(tenant, leaderOf(tenant))?.scheduled.problems;
 
 /** The names of a member's records of calls, without the home. */
-export function recordsOf({ members }: VirtualTenant, slot = 1): unknown[] {
-  const query = 'SELECT name FROM kv_record WHERE kind BETWEEN ? AND ?';
-  return members.sql(slot).all(query, kinds.call, kinds.callRun).flat();
+export function recordsOf(tenant: VirtualTenant, slot = 1): unknown[] {
+  const calls = memberAt(tenant, slot)?.machine.calls;
+  if (!calls) throw new Error(`slot ${slot} has no member`);
+  const entries = calls.heads.flatMap((head) => calls.queue(head, 1_000)).map(({ entry }) => entry);
+  const names = [false, true].flatMap((onlyFailed) => calls.names('', 1_000, onlyFailed));
+  return [...names, ...entries, ...calls.runs.keys()];
 }
 
 export async function listed({ db }: VirtualTenant, options = {}): Promise<ScheduledCall[]> {

@@ -1,8 +1,7 @@
 /** How the leader runs scheduled calls, and what happens when they fail (docs/decisions/scheduled-calls.md). */
-import { expect, onTestFinished, vi } from 'vitest';
+import { expect } from 'vitest';
 import { NonRetryableError, type TaskContext } from '../../../client/index.ts';
 import { kinds } from '../../../src/kv/state/records.ts';
-import { defaultLimits } from '../../../src/kv/state/store.ts';
 import type { TaskInstance } from '../../sim/task-objects.ts';
 import { all, fill, timed, type VirtualTenant } from '../transaction/virtual.ts';
 import {
@@ -281,35 +280,34 @@ withCalls(
   },
 );
 
-for (const [others, error] of [
-  [0, null],
-  [30, expect.stringContaining('resend-too-late')],
+for (const [hours, error] of [
+  [1, null],
+  [48, expect.stringContaining('resend-too-late')],
 ] as const)
   withCalls(
-    `a late retry does not repeat a \`once\` write after ${others} others`,
+    `a late retry does not repeat a \`once\` write after ${hours} hours`,
     async (tenant) => {
       const { db } = tenant;
-      const limit = vi.spyOn(defaultLimits, 'onceRecords', 'get').mockReturnValue(20);
-      onTestFinished(() => limit.mockRestore());
-      tenant.restart();
       const errors: unknown[] = [];
-      state.inTask = async (_, { db, idempotencyKey: once, attempt }) => {
+      state.inTask = async (_, { db, idempotencyKey: once }) => {
         // Random keys are new in each attempt, so their writes state no age.
-        await db.put('attempt', attempt);
-        if (attempt > 1 && attempt < 6) await fail();
-        const refund = db.increment('credits', { by: 10, once });
-        errors.push(await refund.then(() => null, String));
-        if (attempt === 1) await fail();
+        await db.increment('attempts');
+        errors.push(await db.increment('credits', { by: 10, once }).then(() => null, String));
+        if (errors.length < 3) await fail();
       };
       // The age counts from the first attempt, and not from this time.
-      await db.transaction((tx) => tx.schedule(notify, 'a', { at: Date.now() - 999 * hour }));
-      await tenant.sleep(3 * minute);
-      for (let n = 0; n < others; n++) await db.put('other', n, { once: `other ${n}` });
-      await tenant.sleep(hour);
-      const stored = [await tenant.numberAt('credits'), await tenant.numberAt('attempt')];
+      await db.transaction((tx) =>
+        tx.schedule(brief, 'a', { id: 'a', at: Date.now() - 999 * hour }),
+      );
+      await tenant.sleep(hours * hour);
+      // Each of these writes evicts responses that are older than a day.
+      for (let n = 0; n < 30; n++) await db.put('other', n, { once: `other ${n}` });
+      await db.scheduled.retry(brief, 'a');
+      await tenant.sleep(second);
+      const stored = [await tenant.numberAt('credits'), await tenant.numberAt('attempts')];
       expect([stored, errors]).toEqual([
-        [10, 6],
-        [null, error],
+        [10, 3],
+        [null, null, error],
       ]);
     },
   );
