@@ -24,6 +24,7 @@ import {
   deadlineRulesVersion,
   identityRulesVersion,
   packedResponseRulesVersion,
+  pagedCallRulesVersion,
   replayRulesVersion,
 } from '../common/rules-versions.ts';
 import { maxTtlMs } from '../state/key-leases.ts';
@@ -72,7 +73,7 @@ const [expireTag, ttlPutTag] = [tagOf(expire), tagOf(ttlPut)];
 /**
  * Whether an entry has only fast-path commands, lease commands and single increments, from any caller. These
  * change nothing but memory, so a member can apply them again after a restart. From rules 18 on, it may also
- * have any transaction or idempotent command.
+ * have any transaction or idempotent command, and from rules 22 on the commands of scheduled calls.
  */
 export function hasOnlyReplayableCommands(data: Uint8Array): boolean {
   const { rulesVersion, commands } = decodeBatch(data);
@@ -80,7 +81,8 @@ export function hasOnlyReplayableCommands(data: Uint8Array): boolean {
     rulesVersion > 0 &&
     commands.every((outer) => {
       const command = unwrap(outer)?.command ?? outer;
-      if (rulesVersion >= replayRulesVersion && isTransaction(command)) return true;
+      if (rulesVersion >= replayRulesVersion && isOneOf(transactionTags, command)) return true;
+      if (rulesVersion >= pagedCallRulesVersion && isOneOf(callTags, command)) return true;
       return (
         isLeaseCommand(command) || isSingleIncrement(command) || plainCommandIn(command) !== null
       );
@@ -92,13 +94,12 @@ const incrementTags = [CommandSchema.field.increment, CommandSchema.field.update
 const incrementsTag = tagOf(IncrementsSchema.field.increments);
 
 const transactionTags = [...incrementTags, tagOf(txn), onceTag];
+const callTags = [CommandSchema.field.schedule, CommandSchema.field.runs].map(tagOf);
 
 /** The state machine decides by their work whether transactions are small enough to stay unsaved. */
-function isTransaction(command: Uint8Array): boolean {
+function isOneOf(tags: readonly number[], command: Uint8Array): boolean {
   const { value: tag, end } = readVarint(command, 0);
-  const op = transactionTags.includes(tag)
-    ? fieldAt(command, end - 1, command[end - 1] ?? 0)
-    : null;
+  const op = tags.includes(tag) ? fieldAt(command, end - 1, command[end - 1] ?? 0) : null;
   return op?.end === command.length;
 }
 

@@ -10,7 +10,7 @@
  */
 
 import type { Lease } from '../state/leases.ts';
-import type { RecordPosition } from '../state/records.ts';
+import type { RecordPosition } from '../state/state-record.ts';
 import type { Store } from '../state/store.ts';
 import { addKeys } from './history.ts';
 

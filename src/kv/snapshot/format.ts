@@ -25,7 +25,8 @@ import {
 } from '../common/rules-versions.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';
 import type { Lease } from '../state/leases.ts';
-import { kinds, notInBackups, type StateRecord } from '../state/records.ts';
+import { kinds, notInBackups } from '../state/records.ts';
+import type { StateRecord } from '../state/state-record.ts';
 import type { LoadedVersion } from '../storage/loader.ts';
 import type { OnceRecord } from '../storage/response-rows.ts';
 import type { Progress } from '../storage/schema.ts';

@@ -25,7 +25,7 @@ import { isScheduledAfter } from '../state/calls.ts';
 import { replacedLease } from '../state/ended-leases.ts';
 import type { FixedLease } from '../state/fixed-leases.ts';
 import type { LeasePosition } from '../state/leases.ts';
-import type { RecordPosition, StateRecord } from '../state/records.ts';
+import type { RecordPosition, StateRecord } from '../state/state-record.ts';
 import type { Store } from '../state/store.ts';
 import type { OnceRecord } from '../storage/response-rows.ts';
 import {

@@ -25,7 +25,8 @@ import {
 import { tryDecode } from '../../common/protocol/encoding/try-decode.ts';
 import { scheduleRulesVersion } from '../common/rules-versions.ts';
 import type { Progress } from '../storage/schema.ts';
-import { type Kind, kinds, type Records, type StateRecord } from './records.ts';
+import { type Kind, kinds, type Records } from './records.ts';
+import type { StateRecord } from './state-record.ts';
 
 /** Identifies a call. */
 export interface CallId {
@@ -222,7 +223,9 @@ export class Calls {
   }
 
   private has(kind: Kind): boolean {
-    return !!this.home && this.cached(kind, 'any', () => this.records.lastName(kind) !== null);
+    return (
+      !!this.home && this.cached(kind, 'any', () => this.records.from(kind, noName, 1).length > 0)
+    );
   }
 
   /** Remembers an answer until a record of this kind changes. */

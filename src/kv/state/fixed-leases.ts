@@ -1,19 +1,20 @@
 /**
  * The leases of keys with a TTL (docs/decisions/deadlines.md). They are sorted by ID, and so by deadline.
  *
- * Many leases share a page, which is a row of kv_record, named after the highest ID that it may hold. Members
- * may divide their pages differently. Changes stay in memory until the progress is saved, because they can be
- * replayed from the log. A page that an open snapshot sees is retained, like any other record.
+ * Many leases share a page (page-rows.ts). Changes stay in memory until the progress is saved, because they can be
+ * replayed from the log.
  */
 
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import { deadlineOf, markFixed } from '../../common/keys/fixed-leases.ts';
 import { deadlineRulesVersion } from '../common/rules-versions.ts';
-import { perSet, type SetSql } from '../common/table-sets.ts';
+import type { SetSql } from '../common/table-sets.ts';
 import { DamagedRow } from '../storage/bytes.ts';
 import type { Progress } from '../storage/schema.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
+import { lastName, latest, type PageRow, PageRows } from './page-rows.ts';
 import type { RetainedRows } from './retained-rows.ts';
+import { localKinds } from './state-record.ts';
 
 /**
  * Only the ID and the TTL are replicated. The other two fields belong to attachments.ts: `key` is an attachment
@@ -21,39 +22,18 @@ import type { RetainedRows } from './retained-rows.ts';
  */
 export type FixedLease = readonly [id: string, ttlMs: number, key: string, hasRows: 0 | 1];
 
-interface Page {
+interface Page extends PageRow {
   /** The page has all stored leases from `from` up to and including `name`. */
   readonly from: string;
-  readonly name: string;
-  /** The log index of its row, or null if it has no row. */
-  readonly since: number | null;
   /** One line of JSON for each lease. A refresh parses only its own line. */
   readonly text: string;
 }
 
-/** Listings of the other records begin after kind -1, so they never see these. */
-const kind = -2;
-/** The name of the last page, which sorts after every ID. */
-const lastName = '~';
 const pageLeasesMax = 64;
 const splitLeases = 48;
 /** More pages stay cached while changes are unsaved, because the save needs them again. */
 const cachedPagesMin = 8;
 const cachedPagesMax = 128;
-/** Reading a page takes as long as scanning this many keys. */
-const workPerPage = 20;
-const latest = Number.MAX_SAFE_INTEGER;
-
-const selectPage = perSet(
-  ({ record }) => `
-  SELECT name, since, data FROM ${record}
-  WHERE kind = ${kind} AND name >= ?1 AND since <= ?2 AND (gone IS NULL OR gone > ?2)
-  ORDER BY name LIMIT 1`,
-);
-const oneRow = `kind = ${kind} AND name = ?1 AND since = ?2`;
-const writePage = perSet(({ record }) => `REPLACE INTO ${record} VALUES (${kind}, ?, ?, ?, NULL)`);
-const retainPage = perSet(({ record }) => `UPDATE ${record} SET gone = ?3 WHERE ${oneRow}`);
-const deletePage = perSet(({ record }) => `DELETE FROM ${record} WHERE ${oneRow}`);
 
 export class FixedLeases {
   /** The time of the entry that is being applied. Unlike `progress.timeMs`, it recovers from a wrong clock. */
@@ -61,7 +41,7 @@ export class FixedLeases {
   changeCount = 0;
   /** The leases that the unfinished change will grant, with their keys (commands/write.ts). */
   readonly pending = new Map<string, readonly [FixedLease, Uint8Array]>();
-  private readonly sql: SetSql;
+  private readonly rows: PageRows<string>;
   private readonly progress: Pick<Progress, 'rulesVersion' | 'appliedIndex'>;
   /** Null stands for a lease that has ended. */
   private readonly unsaved = new Map<string, FixedLease | null>();
@@ -73,7 +53,7 @@ export class FixedLeases {
   private isFirstKnown = false;
 
   constructor(sql: SetSql, progress: Pick<Progress, 'rulesVersion' | 'appliedIndex'>) {
-    this.sql = sql;
+    this.rows = new PageRows(localKinds.leasePage, sql, progress);
     this.progress = progress;
   }
 
@@ -189,16 +169,8 @@ export class FixedLeases {
         text = text.replace(lineOf(text, id), '');
         if (lease) added.push(JSON.stringify(lease));
       }
-      const isSeen = page.since !== null && snapshots.sees(page.since);
-      if (isSeen) {
-        this.sql.runIdempotent(retainPage, page.name, page.since, this.progress.appliedIndex);
-        retained.markRetained();
-      }
       if (added.length > 0) text = this.split([...linesOf(text), ...added].sort());
-      const since = isSeen ? null : page.since;
-      if (text !== '')
-        this.sql.runIdempotent(writePage, page.name, since ?? this.progress.appliedIndex, text);
-      else if (since !== null) this.sql.runIdempotent(deletePage, page.name, since);
+      this.rows.replace(page, text || null, snapshots, retained);
     }
     this.unsaved.clear();
     this.cached = [];
@@ -225,12 +197,7 @@ export class FixedLeases {
     let parts = lines.length > pageLeasesMax ? Math.ceil(lines.length / splitLeases) : 1;
     for (; parts > 1; parts -= 1) {
       const part = lines.splice(0, Math.ceil(lines.length / parts));
-      this.sql.runIdempotent(
-        writePage,
-        idOf(part.at(-1) as string),
-        this.progress.appliedIndex,
-        `${part.join('\n')}\n`,
-      );
+      this.rows.add(idOf(part.at(-1) as string), `${part.join('\n')}\n`);
     }
     return `${lines.join('\n')}\n`;
   }
@@ -246,10 +213,8 @@ export class FixedLeases {
 
   /** Reads the page to which an ID belongs, as it was at a log index. */
   private readPage(id: string, index: number): Page {
-    const row = this.sql.first(selectPage, id, index) as [string, number, string] | undefined;
-    if (!row) return { from: id, name: lastName, since: null, text: '' };
-    this.sql.work += workPerPage;
-    const [name, since, text] = row;
+    const { name, since, data: text } = this.rows.read(id, index);
+    if (text === null) return { from: id, name, since, text: '' };
     const firstId = idOf(text);
     return { from: id < firstId ? id : firstId, name, since, text };
   }

@@ -8,12 +8,17 @@
  */
 
 import { concatBlobs } from '../common/bulk.ts';
+import { pagedCallRulesVersion } from '../common/rules-versions.ts';
 import type { Row, SqlValue } from '../common/sql.ts';
 import { perSet, type SetSql } from '../common/table-sets.ts';
+import type { PackedLimits } from '../storage/limits.ts';
+import type { Progress } from '../storage/schema.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
+import { PagedRecords } from './paged-records.ts';
 import { RetainedRows } from './retained-rows.ts';
+import { comparePositions, type RecordPosition, type StateRecord } from './state-record.ts';
 
-/** A number is never given to another kind, because stores may hold rows of it. fixed-leases.ts uses -2. */
+/** A number is never given to another kind, because stores may hold rows of it. */
 export const kinds = {
   secret: 0,
   user: 1,
@@ -54,19 +59,13 @@ export const notInBackups: ReadonlySet<number> = new Set([
   kinds.callRun,
 ]);
 
-export interface StateRecord {
-  readonly kind: number;
-  readonly name: string;
-  readonly since: number;
-  readonly data: Uint8Array;
-}
-
-/** A page begins after the row with this kind, name and log index. */
-export interface RecordPosition {
-  readonly kind: number;
-  readonly name: string;
-  readonly since: number;
-}
+/** From rules 22 on, these records are written to pages. Those of older rules or of a snapshot keep their rows until they change. */
+const pagedKinds: ReadonlySet<number> = new Set([
+  kinds.call,
+  kinds.dueCall,
+  kinds.failedCall,
+  kinds.callRun,
+]);
 
 const select = perSet(
   ({ record }) => `SELECT since, data FROM ${record} WHERE kind = ? AND name = ? AND gone IS NULL`,
@@ -147,11 +146,17 @@ export class Records {
   private readonly snapshots: OpenSnapshots;
   /** Deleted rows that are retained for open snapshots. */
   readonly gone: RetainedRows;
+  readonly paged: PagedRecords;
+  private readonly progress: Progress;
+  /** Whether a paged kind also has records in rows of their own, if that is known. */
+  private readonly haveRows = new Map<number, boolean>();
   private changes = 0;
   private readonly changesOfKinds = new Map<Kind, number>();
   private installations = 0;
 
-  constructor(sql: SetSql, snapshots: OpenSnapshots) {
+  constructor(sql: SetSql, snapshots: OpenSnapshots, progress: Progress, limits: PackedLimits) {
+    this.progress = progress;
+    this.paged = new PagedRecords(sql, progress, limits);
     this.sql = sql;
     this.snapshots = snapshots;
     this.gone = new RetainedRows(sql, snapshots, 'record', 'kind, name, since');
@@ -173,17 +178,25 @@ export class Records {
   }
 
   get(kind: Kind, name: string): Uint8Array | null {
-    return (this.sql.first(select, kind, name)?.[1] as Uint8Array | undefined) ?? null;
+    return this.find(kind, name)?.data ?? null;
   }
 
   find(kind: Kind, name: string): StateRecord | null {
+    const paged = this.isPaged(kind) ? this.paged.find(kind, name) : null;
+    if (paged || !this.hasRows(kind)) return paged;
     const row = this.sql.first(select, kind, name);
     return row ? rowOf([kind, name, ...row]) : null;
   }
 
-  /** Up to `limit` records of this kind, from this name on. */
+  /** Up to `limit` records of this kind, from this name on. A negative limit means all. */
   from(kind: Kind, name: string, limit: number): StateRecord[] {
-    return this.sql.all(selectFrom, kind, name, limit).map(rowOf);
+    const rows = this.hasRows(kind) ? this.sql.all(selectFrom, kind, name, limit).map(rowOf) : [];
+    if (!this.isPaged(kind)) return rows;
+    const countMax = limit < 0 ? Infinity : limit;
+    const paged: StateRecord[] = [];
+    for (const record of this.paged.from(kind, name))
+      if (record.kind !== kind || paged.push(record) >= countMax) break;
+    return merged(rows, paged).slice(0, countMax);
   }
 
   /** Names of this kind, in the order of their UTF-8 bytes. */
@@ -191,7 +204,7 @@ export class Records {
     return this.sql.all(selectNames, kind).map(([name]) => name as string);
   }
 
-  /** The last name of this kind, if there is any record. */
+  /** The last name of this kind, if there is any record. This and the other listings of a whole kind do not read pages. */
   lastName(kind: Kind): string | null {
     return (this.sql.first(selectLastName, kind)?.[0] as string | undefined) ?? null;
   }
@@ -224,8 +237,9 @@ export class Records {
 
   /** `index` is the log index of the entry that writes the record. */
   put(kind: Kind, name: string, data: Uint8Array, index: number): void {
-    this.delete(kind, name, index);
-    this.sql.run(insert, kind, name, index, data);
+    this.deleteRow(kind, name, index);
+    if (this.isPaged(kind)) this.paged.set(kind, name, { since: index, data });
+    else this.sql.run(insert, kind, name, index, data);
     this.sql.work += workOf(data);
     this.countChange(kind);
   }
@@ -252,12 +266,19 @@ export class Records {
   }
 
   delete(kind: Kind, name: string, index: number): void {
+    if (this.isPaged(kind) && this.paged.set(kind, name, null)) this.countChange(kind);
+    else this.deleteRow(kind, name, index);
+  }
+
+  private deleteRow(kind: Kind, name: string, index: number): void {
+    if (!this.hasRows(kind)) return;
     const since = this.sql.first(select, kind, name)?.[0] as number | undefined;
     if (since === undefined) return;
     if (this.snapshots.sees(since)) {
       this.sql.run(setGone, index, kind, name, since);
       this.gone.markRetained();
     } else this.sql.run(remove, kind, name, since);
+    this.haveRows.delete(kind);
     this.countChange(kind);
   }
 
@@ -266,8 +287,30 @@ export class Records {
     this.changesOfKinds.set(kind, (this.changesOfKinds.get(kind) ?? 0) + 1);
   }
 
-  page({ kind, name, since }: RecordPosition, limit: number): StateRecord[] {
-    return this.sql.all(selectPage, kind, name, since, limit).map(rowOf);
+  private isPaged(kind: Kind): boolean {
+    return this.progress.rulesVersion >= pagedCallRulesVersion && pagedKinds.has(kind);
+  }
+
+  /** False if no record of this kind has a row of its own, which saves a query for each access to a page. */
+  private hasRows(kind: Kind): boolean {
+    if (!this.isPaged(kind)) return true;
+    const hasRows = this.haveRows.get(kind) ?? this.lastName(kind) !== null;
+    this.haveRows.set(kind, hasRows);
+    return hasRows;
+  }
+
+  /** Up to `limit` records from the pages. With `index`, they are those of the snapshot that was opened there. */
+  private pagedAfter(after: RecordPosition, limit: number, index?: number): StateRecord[] {
+    const records: StateRecord[] = [];
+    if (!this.isPaged(kinds.call)) return records;
+    for (const record of this.paged.from(after.kind, after.name, index))
+      if (comparePositions(record, after) > 0 && records.push(record) >= limit) break;
+    return records;
+  }
+
+  page(after: RecordPosition, limit: number): StateRecord[] {
+    const rows = this.sql.all(selectPage, after.kind, after.name, after.since, limit).map(rowOf);
+    return merged(rows, this.pagedAfter(after, limit)).slice(0, limit);
   }
 
   /**
@@ -281,19 +324,29 @@ export class Records {
   ): { rows: StateRecord[]; next: RecordPosition | null } {
     const bindings: SqlValue[] = [after.kind, after.name, after.since, index, rowsMax];
     const found = this.sql.all(selectSnapshotPage, ...bindings);
-    const last = found[rowsMax - 1];
-    return {
-      rows: found.filter((row) => row[4] === 1).map(rowOf),
-      next: last ? rowOf(last) : null,
-    };
+    const paged = this.pagedAfter(after, rowsMax, index);
+    const last = merged(found.map(rowOf), paged)[rowsMax - 1] ?? null;
+    const seen = merged(found.filter((row) => row[4] === 1).map(rowOf), paged);
+    return { rows: seen.filter((row) => !last || comparePositions(row, last) <= 0), next: last };
+  }
+
+  /** Must be called in the transaction that saves the progress. */
+  save(): void {
+    this.paged.save(this.snapshots, this.gone);
   }
 
   /** Called after a snapshot is installed, which may have changed every record. */
   onSnapshotInstalled(): void {
     this.gone.onSnapshotInstalled();
+    this.paged.reset();
+    this.haveRows.clear();
     this.changes += 1;
     this.installations += 1;
   }
+}
+
+function merged(rows: StateRecord[], paged: StateRecord[]): StateRecord[] {
+  return rows.length === 0 ? paged : [...rows, ...paged].sort(comparePositions);
 }
 
 function listOf(records: readonly StateRecord[]): string {

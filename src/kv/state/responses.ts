@@ -33,6 +33,7 @@ import {
 import type { Progress } from '../storage/schema.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
 import { ResponseFilter } from './response-filter.ts';
+import { localKinds } from './state-record.ts';
 
 /** The memory budget cannot reclaim unsaved records, so they are saved at this size. */
 const unsavedBytesMax = 64 * 1_024;
@@ -41,11 +42,8 @@ const objectBytes = 600;
 /** Building the filter takes about as long as this many scans of the index. */
 const scansMax = 16;
 
-/**
- * A row of kv_record with this kind notes that a chosen key was stored under rules that cannot tell it from others.
- * It is not part of the replicated state, because listings of the records begin after kind -1.
- */
-const noteKind = -3;
+/** This row notes that a chosen key was stored under rules that cannot tell it from others. */
+const noteKind = localKinds.chosenKeyNote;
 const insertNote = perSet(
   ({ record }) => `INSERT OR IGNORE INTO ${record} VALUES (${noteKind}, '', 0, x'', NULL)`,
 );

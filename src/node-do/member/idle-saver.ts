@@ -116,7 +116,7 @@ export class IdleSaver {
     const { core, machine } = this.member;
     const entries = core.lastIndex - this.startupIndex;
     const isShort = entries <= shortInstanceChangesMax + 1;
-    if (!isShort && machine.hasUnsavedLeases) return changesWithLeasesMax;
+    if (!isShort && machine.hasUnsavedDeadlines) return changesWithLeasesMax;
     const wouldRead = isShort && machine.unsaved > shortInstanceChangesMax && machine.hasManyPages;
     return wouldRead ? shortInstanceChangesMax : changesMax;
   }
