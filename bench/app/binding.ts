@@ -143,10 +143,10 @@ export const bindingRows: (BindingSetup & { name: string; workload: Workload })[
     vars: { READ_LEASE_RENEWAL: '60s' },
   },
   { name: '10 puts a second', workload: puts({}) },
+  { name: '10 puts a second with `once: false`', workload: puts({ once: false }) },
   {
     name: '… with local reads, after the readers have left',
-    workload: puts({}, { readsFirst: true }),
+    workload: puts({ once: false }, { readsFirst: true }),
     ...local,
   },
-  { name: '10 puts a second with `once: false`', workload: puts({ once: false }) },
 ];

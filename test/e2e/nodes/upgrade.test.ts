@@ -235,7 +235,9 @@ it('a node with ALLOW_ROLLBACK_TO does not start, and so keeps its rollback', op
   const [node] = await startReleasedCluster();
   await node.stop('SIGTERM');
   const allowed = { ALLOW_ROLLBACK_TO: '0.11.0' };
-  await expect(node.start('present', allowed)).rejects.toThrow('can roll back only to 0.12.0');
+  await expect(node.start('present', allowed)).rejects.toThrow(
+    'can roll back only to the last release',
+  );
   await node.start('released', allowed);
   await node.untilSafe();
 });
