@@ -49,6 +49,30 @@ withCalls('both kinds get a context', async (tenant) => {
   expect([runsOf('a'), await tenant.numberAt('from the task')]).toMatchObject([[context], 1]);
 });
 
+/** Uses up the members' notes of commits, so that a restart does not replay the last entry. */
+async function writeSparsely(tenant: VirtualTenant) {
+  for (let n = 0; n < 10; n += 1) {
+    await tenant.db.transaction((tx) => tx.schedule(bare, '', { id: 'later', after: '1d' }));
+    await tenant.sleep(second);
+  }
+}
+
+for (const [who, lateMs] of [
+  ['leader', second],
+  ['follower', 15 * second],
+] as const)
+  withCalls(`a ${who} that has not replayed a call still runs it on time`, async (tenant) => {
+    await writeSparsely(tenant);
+    const atMs = Date.now() + 15 * second;
+    await tenant.db.transaction((tx) => tx.schedule(release, 'a', { at: atMs }));
+    await tenant.sleep(10 * second);
+    if (who === 'follower') lose(tenant, leaderOf(tenant));
+    tenant.members.evictIdle();
+    await tenant.sleep(hour);
+    expect(await tenant.numberAt('done/a')).toBe(1);
+    expect((await tenant.numberAt('at/a')) - atMs).toBeLessThan(lateMs);
+  });
+
 const harms: Record<string, (tenant: VirtualTenant) => void> = {
   'the leader is lost': (tenant) => lose(tenant, leaderOf(tenant)),
   "the leader's alarm is dropped": (tenant) => tenant.members.setAlarm(leaderOf(tenant), null),

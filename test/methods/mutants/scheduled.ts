@@ -3,6 +3,34 @@ import type { Mutant } from './mutant.ts';
 
 const bugs: readonly Mutant[] = [
   {
+    bug: 'a leader does not confirm the entries that it has not replayed',
+    within: 'ScheduledCalls.afterTurn',
+    find: 'if (isBehind) this.startCatchUp();',
+    replace: '',
+    foundBy: 'that has not replayed a call still runs it on time',
+  },
+  {
+    bug: 'a follower ignores the entries that it has not replayed',
+    within: 'ScheduledCalls.onAlarm',
+    find: 'this.isBehind ||',
+    replace: '',
+    foundBy: 'that has not replayed a call still runs it on time',
+  },
+  {
+    bug: 'a snapshot loses a page of calls that has changed since',
+    within: 'PageRows.replace',
+    find: 'snapshots.sees(since)',
+    replace: 'false',
+    foundBy: 'restarts, saves and snapshots change no call',
+  },
+  {
+    bug: 'unsaved calls outlast an installed snapshot',
+    within: 'Records.onSnapshotInstalled',
+    find: 'this.paged.reset();',
+    replace: '',
+    foundBy: 'an installed snapshot replaces the unsaved calls',
+  },
+  {
     bug: 'a follower does not check the leader',
     within: 'ScheduledCalls.onAlarm',
     find: "isLate && member.core.role !== 'leader'",
