@@ -1,7 +1,7 @@
 /** Runs a schema on a value that is about to be stored, and finds where it returns something else. */
 import { parse } from '../transport/shape.ts';
 import { isObject } from '../util/tag.ts';
-import { base64, encodeValue, Item, type Value, type WireItem } from './item.ts';
+import { base64, encodeValue, Item, inexactNumbersIn, type Value, type WireItem } from './item.ts';
 import {
   copyOf,
   type Difference,
@@ -84,6 +84,10 @@ export async function outputWith(
 /** Only a schema that ignores a part, or has a fallback for it, accepts this there. */
 export const garbage = Symbol();
 
+/** Whether a schema has turned a string, such as a 64-bit ID, into a number that lacks some of its digits. */
+export const isRounded = (input: unknown, output: unknown) =>
+  typeof input === 'string' && output === Number(input) && inexactNumbersIn(input).length > 0;
+
 /** Compares a `plain` value with the output. Defaults, trimming, letter case and coercion are no changes. */
 export function changesOf(written: unknown, { input, value }: Run, output = plain(value)) {
   const fold = (text: unknown) => String(text).trim().toUpperCase();
@@ -94,7 +98,7 @@ export function changesOf(written: unknown, { input, value }: Run, output = plai
     const isCoerced = () =>
       b === Number(a) || b === Boolean(a) || b === new Date(a as string).toJSON();
     const isScalar = typeof a !== 'object' && typeof b !== 'object';
-    if (isScalar && (fold(a) === fold(b) || isCoerced())) return [];
+    if (isScalar && !isRounded(a, b) && (fold(a) === fold(b) || isCoerced())) return [];
     const isParsed = typeof partAt(input, path) === 'string' && isObject(partAt(value, path));
     return { path, kind: isParsed ? 'type' : kind };
   });

@@ -9,7 +9,14 @@ import { isObject } from '../util/tag.ts';
 import { documentOf, type Item, inexactNumbersIn, parsed } from './item.ts';
 import { fieldName } from './json.ts';
 import { differences, isRecord, isSame, type Path, partAt, plain } from './parts.ts';
-import { changesOf, type Draft, fallbacksOf, outputWith, type Read } from './read-back.ts';
+import {
+  changesOf,
+  type Draft,
+  fallbacksOf,
+  isRounded,
+  outputWith,
+  type Read,
+} from './read-back.ts';
 import type { Schema } from './schema.ts';
 import { decodeItem } from './typed.ts';
 
@@ -47,7 +54,9 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
 
   const unseen = altered.length > 0 ? lacking(stored, seen, written) : [];
   const { omitted, consumed, unclear } = await rolesOf(reading, old.input, unseen);
-  const invalids = await fallbacksOf(reading.schema, old, altered);
+  const rounded = altered.filter(({ path }) => isRounded(partAt(stored, path), partAt(seen, path)));
+  const replaced = await fallbacksOf(reading.schema, old, altered);
+  const invalids = [...replaced, ...rounded.map(({ path }) => path)];
   const kept = fieldsOf(omitted.filter((path) => path.length === top(path).length));
   const overwritten = invalids.filter((path) => path.length > 1 || isUnchanged(path));
   const lost = fieldsOf([...omitted, ...unclear, ...overwritten]);

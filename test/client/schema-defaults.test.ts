@@ -194,3 +194,55 @@ test('a put belongs to the read with the same schema', async () => {
   });
   expect(await stored(db)).toEqual({ n: 2, note: 'x' });
 });
+
+describe('a key that a transaction has read with two schemas', () => {
+  const [a, b] = [z.object({ a: z.number() }), z.object({ b: z.number() })];
+
+  async function write(puts: (tx: any) => unknown) {
+    const { db } = inProcess();
+    await db.put('k', { a: 1, b: 1 });
+    await db.transaction(async (tx) => {
+      await tx.get('k', { schema: a });
+      await tx.get('k', { schema: b });
+      await puts(tx);
+    });
+    return stored(db);
+  }
+
+  test('loses no field to a put with a third schema', async () => {
+    const put = (tx: any) => tx.put('k', { a: 2 }, { schema: a.partial() });
+    await expect(write(put)).rejects.toThrow('the field "b" would be lost');
+  });
+
+  test("does not undo the transaction's previous put", async () => {
+    const puts = (readsAgain: boolean) => async (tx: any) => {
+      tx.put('k', { a: 2 }, { schema: a });
+      tx.put('k', { a: 3 }, { schema: a });
+      if (readsAgain) await tx.get('k', { schema: b });
+      tx.put('k', { b: 2 }, { schema: b });
+    };
+    await expect(write(puts(false))).rejects.toThrow('the field "a" would lose the change');
+    expect(await write(puts(true))).toEqual({ a: 3, b: 2 });
+  });
+});
+
+describe('a 64-bit ID that the schema coerces to a number', () => {
+  const schema = z.object({ id: z.coerce.number(), n: z.number() });
+  const next = (old: any) => ({ ...old, n: old.n + 1 });
+
+  test('keeps its digits when another field changes', async () => {
+    const { db } = inProcess();
+    await db.put('k', { id: '12345678901234567891', n: 1 });
+    await db.update('k', next, { schema });
+    expect(await stored(db)).toEqual({ id: '12345678901234567891', n: 2 });
+  });
+
+  test('is not rounded by a transaction if it is stored as a number', async () => {
+    const { db } = inProcess();
+    await db.put('k', '{"id":12345678901234567891,"n":1}');
+    const write = db.transaction(async (tx) =>
+      tx.put('k', next((await tx.get('k', { schema }))?.value), { schema }),
+    );
+    await expect(write).rejects.toThrow('12345678901234567891');
+  });
+});
