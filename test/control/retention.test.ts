@@ -81,6 +81,22 @@ test('a request during a round holds what that round would delete, and gets a ro
   expect(await read(site, 'copy')).toBe('requested');
 });
 
+test('a request does not wait for the retry of a tenant that keeps failing', async () => {
+  const { site } = await backedUp(daily, ['acme', 'shop']);
+  site.bucket.before = (_, key) => {
+    if (key.startsWith('shop/')) throw new Error('AccessDenied');
+  };
+  await put(site, 'shop', 'unsaved');
+  await request(site);
+  await site.world.pass(70 * minute);
+  await put(site, 'acme', 'before the migration');
+  await request(site);
+  await put(site, 'acme', 'damaged');
+  await site.world.pass(2 * hour);
+  await site.must('POST', '/admin/tenants/copy/restore', { backup: backupsOf(site).at(-1) });
+  expect(await read(site, 'copy')).toBe('before the migration');
+});
+
 test('a request outlasts a destination that fails for its whole round', async () => {
   const { site, good } = await backedUp({ ...daily, BACKUP_EVERY: '1h' });
   await put(site, 'acme', 'damaged');
