@@ -56,7 +56,7 @@ export function draftOf(schema: Schema<unknown>, body: Body, what: string, given
   return { schema, body, read };
 }
 
-type Output = { json?: unknown; isOpaque?: boolean; issues?: Set<string> };
+type Probed = { json?: unknown; isOpaque?: boolean; issues?: Set<string> };
 
 /**
  * Runs the schema with `part` at these paths. Returns its `plain` output, or the paths of its issues.
@@ -68,7 +68,7 @@ export async function outputWith(
   paths: readonly Path[] = [],
   part?: unknown,
   read?: Set<string>,
-): Promise<Output> {
+): Promise<Probed> {
   try {
     const copy = copyOf(withParts(input, paths, () => part));
     const checked = await schema['~standard'].validate(read ? observed(copy, read) : copy);

@@ -413,7 +413,8 @@ export function asWrite(
     );
   const hasChosenKey = once !== true;
   // The service keeps a chosen key for longer, but a hash or a UUID without dashes would pass for a random one.
-  const mark = hasChosenKey && /^[\da-f]{32}$/.test(key) && { prefer: 'key=chosen' };
+  const prefer = headers.prefer ? `${headers.prefer}, key=chosen` : 'key=chosen';
+  const mark = hasChosenKey && /^[\da-f]{32}$/.test(key) && { prefer };
   const all = { ...headers, ...mark, 'idempotency-key': `"${key}"` };
   return { kind: 'once', headers: all, hasChosenKey };
 }

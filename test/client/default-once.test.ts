@@ -167,3 +167,13 @@ test.each(Object.keys(adapters).flatMap((name) => ['', 'p/'].map((prefix) => [na
     warn.mockRestore();
   },
 );
+
+test("a lock's write names its lease, also with a chosen key that looks random", async () => {
+  const { fetch } = inProcess();
+  const spy = vi.fn(fetch);
+  await connect({ fetch: spy }).withLock('locks/job', async (lock) => {
+    await lock.put('k', 1, { once: 'a'.repeat(32) });
+    const [, init] = spy.mock.calls.find(([url]) => url.endsWith('/v1/kv/k')) ?? [];
+    expect(new Headers(init?.headers).get('prefer')).toMatch(/^lock-lease=-?\d+, key=chosen$/);
+  });
+});

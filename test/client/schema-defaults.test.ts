@@ -142,6 +142,25 @@ test('a stored date is not replaced by a fallback', async () => {
   expect(await stored(db)).toEqual({ plan: 'platinum', until: until.toJSON() });
 });
 
+const day = (text: string) => text.slice(0, 10);
+
+test.each([
+  z.union([z.string().transform(day), z.date()]),
+  z.any().transform((at) => (typeof at === 'string' ? day(at) : at)),
+])('a schema that transforms a date as a string receives the string (%#)', async (at) => {
+  const { db } = inProcess();
+  await db.put('k', { at: until });
+  expect(await read(db, z.object({ at }))).toEqual({ at: day(until.toJSON()) });
+});
+
+test('a stored date is not replaced by a generated fallback', async () => {
+  const { db } = inProcess();
+  await db.put('k', { at: until });
+  let runs = 0;
+  const schema = z.object({ at: z.date().catch(() => new Date(runs++)) });
+  expect(await read(db, schema)).toEqual({ at: until });
+});
+
 test('a schema that modifies its input does so once, although it omits a date', async () => {
   const { db } = inProcess();
   await db.put('k', { item: { price: 2000 }, until });
