@@ -1,4 +1,18 @@
 /** The differences from a release that are deliberate. README.md explains the fields. */
 import type { Accepted } from './acceptance.ts';
 
-export const accepted: readonly Accepted[] = [];
+export const accepted: readonly Accepted[] = [
+  {
+    when: 'history,versions=old-worker,fault=lost-response|stall|stalled-body|502|503,step=3',
+    symptom: /^the state has own=1 instead of nothing$/,
+    reason:
+      "A Worker of 0.13.0 refuses a revert's idempotency key, and the fault strikes that refusal. The outcome is unknown in both builds, and the client does not resend the revert.",
+  },
+  {
+    when: 'rate-guard,fault=lost-reply,lasts=route|always',
+    example: 'step=3',
+    symptom: /^the state has (own=1; )?rate\/a\/fixed-#\/ann=4 \(expires\) instead of /,
+    reason:
+      'A guarded write now has an idempotency key, so it survives a lost reply. The program gets as far as its guarded read, which fails with the same error.',
+  },
+];

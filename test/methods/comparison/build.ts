@@ -8,6 +8,7 @@ import { workerBuild } from '../../../scripts/build-worker.ts';
 import type * as Exports from '../../../src/worker.ts';
 import type { Library } from '../../support/released-client.ts';
 import { releasedText } from '../../support/released-worker.ts';
+import { functionsOf } from './programs/scheduled.ts';
 
 export const today = 'today';
 export type Worker = typeof Exports & { restart(): void };
@@ -88,8 +89,10 @@ export class Build {
     const code = commonJsOf(withRestart(codeOf('worker', version)));
     // V8 shares the compiled code of equal sources, which then slow each other down.
     const copy = () => load(compile(`/* ${copies++} */${code}`), Math) as Worker;
-    [this.members, this.router] = [copy(), copy()];
     this.client = compile(commonJsOf(codeOf('client', version)));
+    const members = copy();
+    const RaftNode = members.withProcedures(...Object.values(functionsOf(this.newLibrary())));
+    [this.members, this.router] = [{ ...members, RaftNode }, copy()];
   }
 
   /** Returns the client's exports, as a new process would have them. */

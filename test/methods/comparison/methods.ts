@@ -58,9 +58,12 @@ export class MethodTracker {
   private track(method: () => unknown, name: string, path: string) {
     const key = name + method;
     if (!this.paths.has(key)) this.paths.set(key, path);
+    // A proxy keeps the function's properties, such as a procedure's definition.
     const spy = (argument: unknown) =>
       typeof argument === 'function'
-        ? (...args: unknown[]) => argument(...args.map((each) => this.observe(each, path)))
+        ? new Proxy(argument, {
+            apply: (_, __, args) => argument(...args.map((each) => this.observe(each, path))),
+          })
         : argument;
     return new Proxy(method, {
       apply: (_, self, args) => {
