@@ -79,8 +79,10 @@ export class CallRunner {
     const now = platform.wallTime();
     if (lanes.length + stray.length + calls.runs.size === 0) return;
     if (this.isClaiming || this.stalledAt === this.state) return;
+    // A new instance may not have replayed the entry that has ended a run.
+    const { isUpToDateLeader } = this.member.core;
     const abandoned = [...calls.runs.values()].filter(
-      ({ token, untilMs }) => !this.own.has(token) && untilMs <= now,
+      ({ token, untilMs }) => isUpToDateLeader && !this.own.has(token) && untilMs <= now,
     );
     this.behindBlockedMs = Infinity;
     const open = lanes.flatMap((lane) => this.openPartOf(lane) ?? []);

@@ -10,7 +10,6 @@ import {
   type CallsStatus,
   callProblems,
 } from '../../common/protocol/scheduled.ts';
-import { pagedCallRulesVersion } from '../../kv/common/rules-versions.ts';
 import type { DueCall } from '../../kv/state/calls.ts';
 import { isVoter } from '../../raft/configuration.ts';
 import type { Component } from '../component.ts';
@@ -44,10 +43,6 @@ export class ScheduledCalls implements Component {
   /** The functions that the log has named as missing. */
   private readonly unlisted = new Set<string>();
   private hasHadTurn = false;
-  /** The log's end when this instance started. */
-  private readonly startupIndex: number;
-  /** A leader that cannot catch up tries again at its next alarm. */
-  private catchUp: 'allowed' | 'running' | 'tried' = 'allowed';
   /** When no call was last being started or run. */
   private idleAt: number;
 
@@ -57,11 +52,10 @@ export class ScheduledCalls implements Component {
     this.runner = new CallRunner(platform, member, clockCheck);
     this.tasks = new TaskDispatcher(platform, member, clockCheck, () => this.dueLanes(true));
     this.idleAt = platform.now();
-    this.startupIndex = member.core.lastIndex;
   }
 
   get isBusy(): boolean {
-    return this.runner.isBusy || this.tasks.isBusy || this.catchUp === 'running';
+    return this.runner.isBusy || this.tasks.isBusy;
   }
 
   /** When the oldest call that may run is due, or infinity if there is none. */
@@ -144,8 +138,7 @@ export class ScheduledCalls implements Component {
     const { member, platform } = this;
     this.runner.onAlarm();
     this.tasks.pool.onAlarm();
-    if (this.catchUp === 'tried') this.catchUp = 'allowed';
-    const isLate = this.isBehind || this.times.some((at) => at + graceMs <= platform.wallTime());
+    const isLate = this.times.some((at) => at + graceMs <= platform.wallTime());
     // This wakes a leader that has missed its alarm, and replaces one that is lost.
     if (isLate && member.core.role !== 'leader')
       member.findLeader(0, platform.now() + findTimeoutMs).catch(() => {});
@@ -156,39 +149,13 @@ export class ScheduledCalls implements Component {
     const isFirstTurn = !this.hasHadTurn;
     this.hasHadTurn = true;
     if (!machine.calls.home) return;
-    const isBehind = core.role === 'leader' && this.isBehind;
-    if (isBehind) this.startCatchUp();
     if (!this.isWorking) this.idleAt = this.platform.now();
     // A leader sleeps between the reports of slow tasks, and must not take each wake for the start of their backlog.
     else if (isFirstTurn && !this.isBusy) this.idleAt = -Infinity;
     const stray = this.tasks.afterTurn();
-    if (core.role !== 'leader' || isBehind) return;
+    if (core.role !== 'leader') return;
     if (machine.settings.closed === 'TenantDeleted') this.tasks.abortAll();
     else if (this.isOpen) this.runner.startDue(this.dueLanes(false), stray);
-  }
-
-  /**
-   * A restart replays only the entries that are noted as committed. The later ones may have scheduled the call that this
-   * instance was woken for, or finished one that still seems to be running.
-   */
-  private get isBehind(): boolean {
-    const { core, machine } = this.member;
-    if (!machine.calls.home || machine.rulesVersion < pagedCallRulesVersion) return false;
-    return machine.appliedIndex < Math.min(this.startupIndex, core.lastIndex);
-  }
-
-  private startCatchUp(): void {
-    if (this.catchUp !== 'allowed') return;
-    const { member, platform } = this;
-    this.catchUp = 'running';
-    // Nothing is requested within the turn. A rejection means that the member has already aborted the object.
-    Promise.resolve()
-      .then(() => member.readPoint(platform.now() + findTimeoutMs))
-      .finally(() => {
-        this.catchUp = 'tried';
-        member.runEmptyTurn();
-      })
-      .catch(() => {});
   }
 
   /** The queues of the tasks or procedures that this member may start now. */

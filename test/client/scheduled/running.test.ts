@@ -67,11 +67,24 @@ for (const [who, lateMs] of [
     await tenant.db.transaction((tx) => tx.schedule(release, 'a', { at: atMs }));
     await tenant.sleep(10 * second);
     if (who === 'follower') lose(tenant, leaderOf(tenant));
-    tenant.members.evictIdle();
+    tenant.members.stopAll();
     await tenant.sleep(hour);
     expect(await tenant.numberAt('done/a')).toBe(1);
     expect((await tenant.numberAt('at/a')) - atMs).toBeLessThan(lateMs);
   });
+
+withCalls(
+  'a leader that has not replayed the end of a run reports no interruption',
+  async (tenant) => {
+    await writeSparsely(tenant);
+    await tenant.db.transaction((tx) => tx.schedule(release, 'a'));
+    await tenant.sleep(second);
+    tenant.members.stopAll();
+    expect(await tenant.numberAt('done/a')).toBe(1);
+    await tenant.sleep(minute);
+    expect(tenant.members.log.filter((line) => line.includes('has failed'))).toEqual([]);
+  },
+);
 
 const harms: Record<string, (tenant: VirtualTenant) => void> = {
   'the leader is lost': (tenant) => lose(tenant, leaderOf(tenant)),

@@ -3,18 +3,11 @@ import type { Mutant } from './mutant.ts';
 
 const bugs: readonly Mutant[] = [
   {
-    bug: 'a leader does not confirm the entries that it has not replayed',
-    within: 'ScheduledCalls.afterTurn',
-    find: 'if (isBehind) this.startCatchUp();',
+    bug: 'a leader takes a run whose end it has not replayed for an interrupted one',
+    within: 'CallRunner.startDue',
+    find: 'isUpToDateLeader && ',
     replace: '',
-    foundBy: 'that has not replayed a call still runs it on time',
-  },
-  {
-    bug: 'a follower ignores the entries that it has not replayed',
-    within: 'ScheduledCalls.onAlarm',
-    find: 'this.isBehind ||',
-    replace: '',
-    foundBy: 'that has not replayed a call still runs it on time',
+    foundBy: 'has not replayed the end of a run',
   },
   {
     bug: 'a snapshot loses a page of calls that has changed since',
