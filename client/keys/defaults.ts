@@ -4,16 +4,18 @@ import { tagOf } from '../util/tag.ts';
 import { fieldName } from './json.ts';
 import {
   columnsOf,
+  copyOf,
   differences,
   groupsMax,
   isSame,
   type Path,
   partAt,
   plain,
+  watched,
   withParts,
 } from './parts.ts';
 import { draftOf, garbage, outputWith, type Read } from './read-back.ts';
-import type { Schema } from './schema.ts';
+import { type Schema, validate } from './schema.ts';
 
 /**
  * Adds each part that only the output has, if the schema takes it from its input and reads it back. That leaves out
@@ -33,7 +35,7 @@ export async function withDefaults(
   let [read, defaults] = [first, [] as Path[]];
   for (const column of columnsOf(added)) {
     const [path = []] = column;
-    const { issues, json } = await outputWith(schema, read.input, column, garbage);
+    const { issues, json } = await outputWith(schema, read.input, column, () => garbage);
     if (!issues && column.every((each) => isSame(json, output, each))) continue;
     // A null is the caller's own value, unless it would be read as another one each time.
     if (partAt(input, path) === null && !(await isGenerated(path))) continue;
@@ -50,6 +52,11 @@ export async function withDefaults(
         `${what} lacks ${fieldName(path)}, whose generated default cannot be stored, because the schema transforms it; pass that field yourself`,
       );
   }
+  const unstored = await unstoredDefault(schema, read);
+  if (unstored)
+    throw invalid(
+      `${what} lacks ${fieldName(unstored)}, whose generated default cannot be stored, because the schema moves it; pass that field yourself`,
+    );
   return { body: read.body, value: read.value, defaults };
 }
 
@@ -69,4 +76,21 @@ async function addedPaths(schema: Schema<unknown>, read: Read, input: unknown, o
     if (!issues) added = added.filter((path) => !lacks(json, path));
   }
   return added;
+}
+
+/**
+ * Returns an absent field that is the source of a part which differs between two reads. A transformation may also add
+ * such a part on purpose, like the time of the read, but no input determines that one.
+ */
+async function unstoredDefault(schema: Schema<unknown>, { input, value }: Read) {
+  const output = plain(value);
+  const unstable = differences(output, (await outputWith(schema, input)).json);
+  if (unstable.length === 0) return;
+  const absent: Path[] = [];
+  await validate(schema, watched(copyOf(input), absent), '').catch(() => {});
+  for (const [path = []] of columnsOf(unstable.map(({ path }) => path)).slice(0, groupsMax))
+    for (const column of columnsOf(absent).slice(0, groupsMax)) {
+      const { json } = await outputWith(schema, input, column, () => partAt(value, path));
+      if (json !== undefined && isSame(json, output, path)) return column[0];
+    }
 }

@@ -82,6 +82,10 @@ export function differences(a: unknown, b: unknown, path: Path = [], found: Diff
 export const isSame = (a: unknown, b: unknown, path: Path = []) =>
   differences(partAt(a, path), partAt(b, path)).length === 0;
 
+export const contains = (value: unknown, part: unknown): boolean =>
+  isSame(value, part) ||
+  (isObject(value) && Object.values(value).some((each) => contains(each, part)));
+
 /** Copies arrays and plain objects, but no instances. */
 export function copyOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(copyOf);
@@ -100,6 +104,18 @@ export function observed(value: unknown, read: Set<string>, path: Path = []): un
     return observed(value[name], read, [...path, name]);
   };
   return new Proxy(value, { get });
+}
+
+/** Returns a view of plain data that adds the path of each field that is looked up in vain to `absent`. */
+export function watched(value: unknown, absent: Path[], path: Path = []): unknown {
+  if (!isObject(value) || (isInstance(value) && !Array.isArray(value))) return value;
+  const has = (_: object, name: string) => {
+    if (typeof name === 'string' && !(name in value)) absent.push([...path, name]);
+    return name in value;
+  };
+  const get = (_: object, name: string) =>
+    has(_, name) ? watched(value[name], absent, [...path, name]) : undefined;
+  return new Proxy(value, { get, has });
 }
 
 /** Callers run a schema for each group of paths. */

@@ -2,10 +2,12 @@
 import { parse } from '../transport/shape.ts';
 import { isObject } from '../util/tag.ts';
 import { base64, encodeValue, Item, inexactNumbersIn, type Value, type WireItem } from './item.ts';
+import { isDate } from './lost-dates.ts';
 import {
   copyOf,
   type Difference,
   differences,
+  isRecord,
   isSame,
   observed,
   type Path,
@@ -59,18 +61,18 @@ export function draftOf(schema: Schema<unknown>, body: Body, what: string, given
 type Probed = { json?: unknown; isOpaque?: boolean; issues?: Set<string> };
 
 /**
- * Runs the schema with `part` at these paths. Returns its `plain` output, or the paths of its issues.
+ * Runs the schema with the parts from `partFor` at these paths. Returns its `plain` output, or the paths of its issues.
  * `read` receives the paths that it reads.
  */
 export async function outputWith(
   schema: Schema<unknown>,
   input: unknown,
   paths: readonly Path[] = [],
-  part?: unknown,
+  partFor = (_: Path): unknown => undefined,
   read?: Set<string>,
 ): Promise<Probed> {
   try {
-    const copy = copyOf(withParts(input, paths, () => part));
+    const copy = copyOf(withParts(input, paths, partFor));
     const checked = await schema['~standard'].validate(read ? observed(copy, read) : copy);
     if (checked.issues)
       return { issues: new Set(checked.issues.map((each) => `${namesOf(each)}`)) };
@@ -85,22 +87,44 @@ export async function outputWith(
 export const garbage = Symbol();
 
 /** Whether a schema has turned a string, such as a 64-bit ID, into a number that lacks some of its digits. */
-export const isRounded = (input: unknown, output: unknown) =>
+const isRounded = (input: unknown, output: unknown) =>
   typeof input === 'string' && output === Number(input) && inexactNumbersIn(input).length > 0;
 
-/** Compares a `plain` value with the output. Defaults, trimming, letter case and coercion are no changes. */
+const fold = (text: unknown) => String(text).trim().toUpperCase();
+const isCoerced = (a: unknown, b: unknown) =>
+  b === Number(a) || b === Boolean(a) || b === new Date(a as string).toJSON();
+
+const convertsBack = (a: unknown, b: unknown) =>
+  fold(a) === fold(b) || (b !== null && a === (isDate(`${b}`) ? Date.parse(`${b}`) : Number(b)));
+
+/** What looks `coerced` counts as the same value, unless it is a fallback. */
+type Change = Difference | Readonly<{ path: Path; kind: 'coerced' }>;
+
+/** Compares a `plain` value with the output. Defaults, trimming and letter case are no changes. */
 export function changesOf(written: unknown, { input, value }: Run, output = plain(value)) {
-  const fold = (text: unknown) => String(text).trim().toUpperCase();
-  return differences(written, output).flatMap(({ path, kind }): Difference | [] => {
+  return differences(written, output).flatMap(({ path, kind }): Change | [] => {
     if (kind === 'added') return [];
     if (kind === 'missing') return { path, kind };
     const [a, b] = [partAt(written, path), partAt(output, path)];
-    const isCoerced = () =>
-      b === Number(a) || b === Boolean(a) || b === new Date(a as string).toJSON();
     const isScalar = typeof a !== 'object' && typeof b !== 'object';
-    if (isScalar && !isRounded(a, b) && (fold(a) === fold(b) || isCoerced())) return [];
+    if (isScalar && fold(a) === fold(b)) return [];
+    if (isScalar && !isRounded(a, b) && isCoerced(a, b)) return { path, kind: 'coerced' };
     const isParsed = typeof partAt(input, path) === 'string' && isObject(partAt(value, path));
     return { path, kind: isParsed ? 'type' : kind };
+  });
+}
+
+/** Returns the paths at which the `plain` output has another scalar that cannot be converted back, or fewer elements. */
+export function lossesOf(stored: unknown, output: unknown, outer: Path = []): Path[] {
+  return differences(stored, output).flatMap(({ path, kind }) => {
+    const [a, b, at] = [partAt(stored, path), partAt(output, path), [...outer, ...path]];
+    if (kind === 'added' || kind === 'missing' || isRecord(a)) return [];
+    if (Array.isArray(a) && Array.isArray(b))
+      return b.length > a.length ? lossesOf(a, b.slice(0, a.length), at) : [at];
+    if (Array.isArray(a)) return a.length > 1 && a.includes(b) ? [at] : [];
+    // A default may replace null.
+    if (a === null) return isCoerced(a, b) ? [at] : [];
+    return isObject(b) || convertsBack(a, b) ? [] : [at];
   });
 }
 
@@ -108,12 +132,14 @@ export function changesOf(written: unknown, { input, value }: Run, output = plai
 export async function fallbacksOf(
   schema: Schema<unknown>,
   read: Run,
-  changes: readonly Difference[],
+  changes: readonly Change[],
 ): Promise<Path[]> {
   const paths = changes.filter(({ kind }) => kind !== 'missing').map(({ path }) => path);
   if (paths.length === 0) return [];
-  const { json, issues } = await outputWith(schema, read.input, paths, garbage);
   const output = plain(read.value);
+  // Coercion would turn a symbol into true as well.
+  const garbageFor = (path: Path) => (partAt(output, path) === true ? Number.NaN : garbage);
+  const { json, issues } = await outputWith(schema, read.input, paths, garbageFor);
   if (!issues) return paths.filter((path) => isSame(json, output, path));
   const rest = changes.filter(
     ({ path }) => ![...path, ''].some((_, at) => issues.has(`${path.slice(0, at)}`)),

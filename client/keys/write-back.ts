@@ -1,19 +1,19 @@
 /**
  * Writes a key that was read with a schema, whose output may lack or transform stored fields. The value is stored as
  * given, with the top-level fields that the schema omits. An unchanged top-level field keeps its stored form if it
- * would not read back, or would lose stored data. Any other such loss throws.
+ * would not read back, or would lose stored data. Any other such loss throws, as does a write that then stores nothing.
  */
 import { invalid } from '../errors.ts';
 import { parse } from '../transport/shape.ts';
 import { isObject } from '../util/tag.ts';
 import { documentOf, type Item, inexactNumbersIn, parsed } from './item.ts';
 import { fieldName } from './json.ts';
-import { differences, isRecord, isSame, type Path, partAt, plain } from './parts.ts';
+import { contains, differences, isRecord, isSame, type Path, partAt, plain } from './parts.ts';
 import {
   changesOf,
   type Draft,
   fallbacksOf,
-  isRounded,
+  lossesOf,
   outputWith,
   type Read,
 } from './read-back.ts';
@@ -35,7 +35,9 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
   const old = { input: (await decodeItem(item, reading.schema)).input(), value: seen };
   const [stored, written] = [plain(old.input), plain(first ? first.input : parse(`${draft.body}`))];
   const altered = changesOf(stored, old, seen);
-  if (!first && !hasSchema && altered.length === 0) return { ...old, body: draft.body };
+  const losses = lossesOf(stored, seen);
+  const isFaithful = () => losses.length === 0 && altered.every(({ kind }) => kind === 'coerced');
+  if (!first && !hasSchema && isFaithful()) return { ...old, body: draft.body };
   // A value that is not an object counts as one field.
   const top = (path: Path) => path.slice(0, isRecord(stored) && isRecord(written) ? 1 : 0);
   const fieldsOf = (paths: readonly Path[]) => new Map(paths.map((path) => [`${top(path)}`, path]));
@@ -47,26 +49,27 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
     // An edit may be the input of a transformation that changes a field's type or name.
     const { inputs = [], others = [] } = Object.groupBy(changes, ({ path, kind }) => {
       const isNew = kind === 'missing' && partAt(seen, path) === undefined;
-      return isNew || (kind === 'type' && !isUnchanged(path)) ? 'inputs' : 'others';
+      const isInput = isNew || kind === 'coerced' || (kind === 'type' && !isUnchanged(path));
+      return isInput ? 'inputs' : 'others';
     });
     return [...others.map(({ path }) => path), ...(await fallbacksOf(draft.schema, read, inputs))];
   };
 
   const unseen = altered.length > 0 ? lacking(stored, seen, written) : [];
   const { omitted, consumed, unclear } = await rolesOf(reading, old.input, unseen);
-  const rounded = altered.filter(({ path }) => isRounded(partAt(stored, path), partAt(seen, path)));
   const replaced = await fallbacksOf(reading.schema, old, altered);
-  const invalids = [...replaced, ...rounded.map(({ path }) => path)];
   const kept = fieldsOf(omitted.filter((path) => path.length === top(path).length));
-  const overwritten = invalids.filter((path) => path.length > 1 || isUnchanged(path));
+  const overwritten = replaced.filter((path) => path.length > 1 || isUnchanged(path));
   const lost = fieldsOf([...omitted, ...unclear, ...overwritten]);
   for (const name of kept.keys()) lost.delete(name);
-  const explained = new Set([...omitted, ...invalids].map(String));
+  const explained = new Set([...omitted, ...replaced, ...losses].map(String));
   const reshaped = altered.filter(
-    (each) => each.kind !== 'value' && !explained.has(`${each.path}`),
+    (each) => each.kind !== 'value' && each.kind !== 'coerced' && !explained.has(`${each.path}`),
   );
   const upgraded = fieldsOf(reshaped.map(({ path }) => path));
-  let restored = [...lost.values()];
+  const lossy = fieldsOf(losses.filter(isUnchanged));
+  const pinned = new Map([...lossy, ...lost]);
+  let restored = [...pinned.values()];
   const readsBack = async (path: Path) => {
     const others = restoring(restored.filter((each) => each !== path));
     return !fieldsOf(await others.then(misreadIn, () => [path])).has(`${top(path)}`);
@@ -75,7 +78,7 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
   if (misread?.length !== 0) {
     // Restore each unchanged field, and then take the given form of each one that reads back.
     const unchanged = [...fieldsOf(differences(stored, written).map(({ path }) => path))]
-      .filter(([name]) => !lost.has(name) && (first || hasSchema || !upgraded.has(name)))
+      .filter(([name]) => !pinned.has(name) && (first || hasSchema || !upgraded.has(name)))
       .flatMap(([, path]) => (isUnchanged(path) ? [path] : []));
     restored.push(...unchanged);
     for (const path of unchanged.slice(0, probesMax))
@@ -85,6 +88,11 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
   for (const [name, path] of lost)
     if (!isUnchanged(path) || (upgraded.has(name) && (await readsBack(path))))
       throw refuse(path, 'would be lost, as the schema does not return it');
+  // The caller has edited around such a part, and may have moved it.
+  const carried = losses.find(
+    (path) => !isUnchanged(path) && contains(partAt(written, top(path)), partAt(seen, path)),
+  );
+  if (carried) throw refuse(carried, "would be overwritten with the schema's output");
 
   const all = [...restored, ...kept.values()];
   const read = first && all.length === 0 ? first : await restoring(all);
@@ -97,9 +105,20 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
   if (wrong) throw refuse(wrong, 'would be read back as another value');
   const revived = [...kept.values()].find((path) => !has(seen, path) && has(read.value, path));
   if (revived && draft.schema === reading.schema) throw refuse(revived, 'would reappear');
-  // The schema has received such a number as a string.
+  const skipped = [...lossy.values()].find(() => isSame(stored, plain(read.input)));
+  if (skipped)
+    throw refuse(
+      skipped,
+      'keeps its stored form, which the schema transforms, and nothing else changes',
+    );
+  refuseQuotedNumber(item, read);
+  return read;
+}
+
+/** A schema receives a number that JavaScript would round as a string. */
+function refuseQuotedNumber(item: Item, read: Read): void {
   const number = inexactNumbersIn(documentOf(item)).find((n) => `${read.body}`.includes(`"${n}"`));
-  if (number === undefined) return read;
+  if (number === undefined) return;
   throw invalid(
     `writing ${item.key} would turn the number ${number} into a string; read it with text(), and write a string`,
   );

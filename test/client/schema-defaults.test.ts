@@ -78,6 +78,7 @@ describe.each(Object.entries(writes))('%s', (_, write) => {
       { a: 1 },
     ],
     ['no respelled key', z.record(z.string().toLowerCase(), z.number()), { A: 1 }, { A: 1 }],
+    ['no coerced boolean', z.object({ on: z.coerce.boolean() }), { on: 'no' }, { on: 'no' }],
     ['no transformed constant', z.object({ price: cents.prefault(500) }), {}, {}],
   ])('stores the defaults: %s', async (_, schema, value, expected) => {
     const [json, first, second] = await write(inProcess().db, value, schema);
@@ -88,6 +89,13 @@ describe.each(Object.entries(writes))('%s', (_, write) => {
   test.each<[string, any, unknown]>([
     ['a generated default that is transformed', z.object({ n: cents.prefault(Math.random) }), {}],
     ['an invalid field with a fallback', z.object({ n: z.number().catch(0) }), { n: 'many' }],
+    ['a fallback that looks like coercion', z.object({ n: z.boolean().catch(true) }), { n: 'no' }],
+    ['a false fallback', z.object({ n: z.boolean().catch(false) }), { n: 0 }],
+    [
+      'a generated default that is renamed',
+      z.object({ n: id }).transform((it) => ({ id: it.n })),
+      {},
+    ],
     ['an invalid value with a fallback', z.object({ n: z.int() }).catch({ n: 0 }), { n: 0.5 }],
     [
       'a URL that would be read as the fallback',
@@ -98,6 +106,24 @@ describe.each(Object.entries(writes))('%s', (_, write) => {
     const { db } = inProcess();
     await expect(write(db, value, schema)).rejects.toThrow('the field "n"');
     expect(await db.get('k')).toBeNull();
+  });
+
+  const rows = z.array(z.object({ id, n: z.number() }));
+  test.each<[string, any, unknown]>([
+    ['sorted', rows.transform((all) => all.toSorted((a, b) => a.n - b.n)), [{ n: 2 }, { n: 1 }]],
+    ['filtered', rows.transform((all) => all.filter(({ n }) => n > 1)), [{ n: 2 }, { n: 1 }]],
+    [
+      'renamed by Valibot',
+      v.pipe(
+        v.array(v.object({ id: v.optional(v.string(), () => crypto.randomUUID()) })),
+        v.mapItems((it) => ({ key: it.id })),
+      ),
+      [{}],
+    ],
+    ['a tuple', z.tuple([z.number(), id]), [1]],
+  ])('refuses a generated default in an array: %s', async (_, list, value) => {
+    const written = write(inProcess().db, value, list);
+    await expect(written).rejects.toThrow(/lacks the field "[01].*cannot be stored/);
   });
 
   test.each<[string, any, object]>([
@@ -264,4 +290,42 @@ describe('a 64-bit ID that the schema coerces to a number', () => {
     );
     await expect(write).rejects.toThrow('12345678901234567891');
   });
+});
+
+describe.each<[string, any, unknown]>([
+  ['masked', z.string().transform((s) => `****${s.slice(-4)}`), '4242424242421234'],
+  ['rounded', z.number().transform(Math.round), 1.25],
+  ['truncated', z.array(z.number()).transform((all) => all.slice(0, 1)), [1, 2]],
+  ['coerced from padded digits', z.coerce.number(), '00123'],
+  ['coerced from microseconds', z.coerce.date(), '2031-05-01T00:00:00.123456Z'],
+  ['replaced by true', z.boolean().catch(true), 'never'],
+])('a field that is %s', (_, field, part) => {
+  const schema = z.object({ part: field, n: z.number() });
+
+  test('keeps its stored form, so a write that changes nothing else throws', async () => {
+    const { db } = inProcess();
+    await db.put('k', { part, n: 1 });
+    await db.update('k', (old: any) => ({ ...old, n: 2 }), { schema });
+    const backfill = db.transaction(async (tx) =>
+      tx.put('k', (await tx.get<any>('k', { schema }))?.value),
+    );
+    await expect(backfill).rejects.toThrow(/the field "part".*loose schema/);
+    expect(await stored(db)).toEqual({ part, n: 2 });
+  });
+
+  test('is not overwritten by an edit beside it in the same top-level field', async () => {
+    const { db } = inProcess();
+    await db.put('k', { inner: { part, n: 1 } });
+    const change = (old: any) => ({ inner: { ...old.inner, n: 2 } });
+    const write = db.update('k', change, { schema: z.object({ inner: schema }) });
+    await expect(write).rejects.toThrow(/the field "inner.part.*loose schema/);
+  });
+});
+
+test('an edit throws if a fallback that looks like coercion would replace it', async () => {
+  const { db } = inProcess();
+  await db.put('k', { on: false });
+  const schema = z.object({ on: z.boolean().catch(true) });
+  const write = db.update('k', () => ({ on: 'no' }) as never, { schema });
+  await expect(write).rejects.toThrow('the field "on"');
 });

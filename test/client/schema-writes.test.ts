@@ -161,6 +161,16 @@ const transforming: Record<string, Field> = {
     ...record,
     stored: (n, extra) => ({ n, price: 250, ...extra }),
   },
+  masked: {
+    schema: (l) => l.map(l.string, (text) => `****${text.slice(-2)}`),
+    stored: (n) => `4242${n}`,
+    ...both(() => '****xx'),
+  },
+  rounded: {
+    schema: (l) => l.map(l.number, Math.round),
+    stored: (n) => n + 0.25,
+    ...both(() => -1),
+  },
   split: {
     schema: (l) => l.map(l.string, (text) => text.split(',')),
     stored: (n) => `a,${n}`,
