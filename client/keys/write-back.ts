@@ -105,12 +105,13 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
   if (wrong) throw refuse(wrong, 'would be read back as another value');
   const revived = [...kept.values()].find((path) => !has(seen, path) && has(read.value, path));
   if (revived && draft.schema === reading.schema) throw refuse(revived, 'would reappear');
-  const skipped = [...lossy.values()].find(() => isSame(stored, plain(read.input)));
-  if (skipped)
-    throw refuse(
-      skipped,
-      'keeps its stored form, which the schema transforms, and nothing else changes',
-    );
+  // A field that would not read back, such as a price in cents, cannot be meant as a backfill.
+  for (const path of isSame(stored, plain(read.input)) ? lossy.values() : [])
+    if (await readsBack(path))
+      throw refuse(
+        path,
+        'keeps its stored form, which the schema transforms, and nothing else changes',
+      );
   refuseQuotedNumber(item, read);
   return read;
 }

@@ -322,6 +322,14 @@ describe.each<[string, any, unknown]>([
   });
 });
 
+test('an update that changes nothing may be repeated beside a price in cents', async () => {
+  const { db } = inProcess();
+  await db.put('k', { price: 1250, isPaid: true });
+  const schema = z.object({ price: z.number().transform((n) => n / 100), isPaid: z.boolean() });
+  await db.update('k', (old: any) => ({ ...old, isPaid: true }), { schema });
+  expect(await stored(db)).toEqual({ price: 1250, isPaid: true });
+});
+
 test('an edit throws if a fallback that looks like coercion would replace it', async () => {
   const { db } = inProcess();
   await db.put('k', { on: false });
