@@ -159,6 +159,7 @@ function callAfter(call: ScheduledCall | null, step: Step): ScheduledCall | null
   const isBegunTask = kept?.kind === 'task' && !kept.everyMs && kept.attempts > 0;
   if (kept?.nextAttemptAt && !isBegunTask) return kept;
   const wantedMs = atMs || Date.now() + afterMs;
+  if (call && isUnchangedAndDue(call, input, wantedMs, everyMs)) return call;
   const firstMs = everyMs ? firstPeriodOf(wantedMs, everyMs, call) : wantedMs;
   const dueAt = (!everyMs && kept?.nextAttemptAt) || new Date(firstMs);
   return {
@@ -173,6 +174,19 @@ function callAfter(call: ScheduledCall | null, step: Step): ScheduledCall | null
     attempts: 0,
     error: null,
   };
+}
+
+function isUnchangedAndDue(
+  old: ScheduledCall,
+  input: string,
+  atMs: number,
+  everyMs: number,
+): boolean {
+  const isInPhase = old.everyMs === everyMs && (Number(old.scheduledAt) - atMs) % everyMs === 0;
+  const isDue =
+    old.state === 'running' || old.attempts > 0 || Number(old.nextAttemptAt) <= Date.now();
+  if (!isInPhase || !isDue || atMs > Date.now()) return false;
+  return JSON.stringify(old.input) === JSON.stringify(fromJson(input));
 }
 
 function firstPeriodOf(wantedMs: number, everyMs: number, old: ScheduledCall | null): number {

@@ -38,6 +38,8 @@ export function scheduled(added: NewCall, old: Existing | null, context: StepCon
   if (isKeeping && !(hasNewRules && isBegunTask(old.call))) return null;
   const { isTask, input, key, everyMs, afterMs } = added;
   const wantedMs = added.atMs || now + afterMs;
+  // A successor would lose the remaining attempts of a period, or the number of those that were skipped.
+  if (hasNewRules && old && isUnchangedAndDue(old, added, wantedMs, now)) return null;
   const isDelayed = wantedMs >= now + chainPauseMs || (hasNewRules && !added.atMs && afterMs > 0);
   const depth = isDelayed ? 0 : context.depth;
   const earliestMs = depth > chainDepthMax ? now + chainPauseMs : now;
@@ -118,6 +120,14 @@ const isBegunTask = ({ isTask, everyMs, progress }: Call) =>
 
 const isInPhase = (call: Call, atMs: number, everyMs: number) =>
   call.everyMs === everyMs && (call.progress.atMs - atMs) % everyMs === 0;
+
+/** Whether the step changes nothing about a repeating call that has an unfinished period. */
+function isUnchangedAndDue(old: FoundCall, added: NewCall, atMs: number, now: number): boolean {
+  const { call, isRunning } = old;
+  if (!added.everyMs || atMs > now || !isInPhase(call, atMs, added.everyMs)) return false;
+  const isSame = added.isTask === call.isTask && added.input === call.input;
+  return isSame && (isRunning || call.progress.atMs <= now);
+}
 
 function firstPeriod(wantedMs: number, everyMs: number, old: Existing | null, now: number) {
   // If the call begins with the next period, a later one that replaces it must still know that the current one has run.

@@ -145,6 +145,59 @@ for (const [days, periods] of [
     },
   );
 
+describe('saving a repeating task', () => {
+  const save = ({ db }: VirtualTenant, at: number, input: string) =>
+    db.transaction((tx) => {
+      tx.schedule(notify, input, { id: 'a', at, every: '30d' });
+      return tx.scheduled(notify, 'a');
+    });
+
+  for (const [input, periods] of [
+    ['same', [3, 3]],
+    ['other', [3]],
+  ] as const)
+    withCalls(`during a pause, with the ${input} input`, async (tenant) => {
+      const at = Date.now() - 95 * day;
+      state.inTask = () => state.runs.length === 1 && fail();
+      await save(tenant, at, 'same');
+      await tenant.sleep(second);
+      const predicted = await save(tenant, at, input);
+      expect(await listed(tenant)).toEqual([predicted]);
+      await tenant.sleep(hour);
+      expect(periodsOf('a', at, 30 * day)).toEqual(periods);
+      expect(new Set(state.runs.map(({ idempotencyKey }) => idempotencyKey)).size).toBe(1);
+    });
+
+  withCalls('keeps the number of the periods that a backlog has delayed', async (tenant) => {
+    const at = Date.now() + second;
+    const saveOften = () =>
+      tenant.db.transaction((tx) => tx.schedule(notify, 'a', { id: 'a', at, every: '10s' }));
+    state.inTask = (input) => input === 'slow' && tenant.sleep(25 * second);
+    await saveOften();
+    await tenant.sleep(2 * second);
+    await tenant.db.transaction((tx) => {
+      for (let n = 0; n < 6; n++) tx.schedule(notify, 'slow');
+    });
+    await tenant.sleep(45 * second);
+    await saveOften();
+    await tenant.sleep(10 * second);
+    expect(periodsOf('a', at, 10 * second)).toEqual([0, 5]);
+    expect(runsOf('a')[1]?.skippedPeriods).toBe(4);
+  });
+
+  withCalls('keeps a period that is claimed, and has not started', async (tenant) => {
+    const at = Date.now() - 95 * day;
+    let batches = 0;
+    tenant.members.taskObjects.losesBatch = () => ++batches === 1;
+    await save(tenant, at, 'same');
+    await tenant.sleep(100);
+    expect([await listed(tenant), state.runs]).toMatchObject([[{ state: 'running' }], []]);
+    await save(tenant, at, 'same');
+    await tenant.sleep(hour);
+    expect(periodsOf('a', at, 30 * day)).toEqual([3]);
+  });
+});
+
 withCalls('a period is left to a successor only if it has run', async (tenant) => {
   const at = Date.now() - hour;
   const save = async (first: number) => {

@@ -583,6 +583,13 @@ const bugs: readonly Mutant[] = [
     foundBy: 'runs each period once, however often',
   },
   {
+    bug: 'an unchanged replacement drops an unfinished period',
+    within: 'isUnchangedAndDue',
+    find: '(isRunning || call.progress.atMs <= now)',
+    replace: 'false',
+    foundBy: 'saving a repeating task',
+  },
+  {
     bug: 'a replacement leaves out a period that has not run',
     within: 'hasTaken',
     find: '&& !progress.isFirstPeriod',
