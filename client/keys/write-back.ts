@@ -106,14 +106,20 @@ export async function writeBack(reading: Reading, draft: Draft, hasSchema: boole
   const revived = [...kept.values()].find((path) => !has(seen, path) && has(read.value, path));
   if (revived && draft.schema === reading.schema) throw refuse(revived, 'would reappear');
   // A field that would not read back, such as a price in cents, cannot be meant as a backfill.
-  for (const path of isSame(stored, plain(read.input)) ? lossy.values() : [])
-    if (await readsBack(path))
-      throw refuse(
-        path,
-        'keeps its stored form, which the schema transforms, and nothing else changes',
-      );
+  const unwritten = [...lossy.values()].filter(() => isSame(stored, plain(read.input)));
+  const skipped = await firstOf(unwritten, readsBack);
+  if (skipped)
+    throw refuse(
+      skipped,
+      'keeps its stored form, which the schema transforms, and nothing else changes',
+    );
   refuseQuotedNumber(item, read);
   return read;
+}
+
+async function firstOf(paths: Iterable<Path>, test: (path: Path) => Promise<boolean>) {
+  for (const path of paths) if (await test(path)) return path;
+  return undefined;
 }
 
 /** A schema receives a number that JavaScript would round as a string. */

@@ -85,7 +85,13 @@ function isFinal(call: Call, policy: Policy, failure: Failure): boolean {
 /** Periods count from the first time, so they do not drift. If several have fallen due, the latest runs at once. */
 function nextPeriod({ progress, everyMs }: Call, now: number) {
   const nextMs = progress.atMs + everyMs;
-  const atMs = currentPeriod(nextMs, everyMs, now);
+  // Under rules 21, a call can start with a period that is long past. That run stands for the then current one too.
+  const startedMs = currentPeriod(
+    progress.atMs,
+    everyMs,
+    progress.firstAttemptMs || progress.dueMs,
+  );
+  const atMs = currentPeriod(startedMs + everyMs, everyMs, now);
   const skippedPeriods = (atMs - nextMs) / everyMs;
   return create(CallProgressSchema, { atMs, dueMs: Math.max(atMs, now), skippedPeriods });
 }

@@ -515,7 +515,7 @@ describe('rules 22', () => {
         await tenant.sleep(second);
         return periodsOf('a', at, day);
       },
-      [0, 3],
+      [0],
       [3],
     ],
     'a period that has run': [

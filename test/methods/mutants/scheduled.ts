@@ -3,6 +3,13 @@ import type { Mutant } from './mutant.ts';
 
 const bugs: readonly Mutant[] = [
   {
+    bug: 'under rules 21, the current period runs right after one that is long past',
+    within: 'nextPeriod',
+    find: 'progress.firstAttemptMs || progress.dueMs',
+    replace: '0',
+    foundBy: 'a period that is long past',
+  },
+  {
     bug: 'a leader takes a run whose end it has not replayed for an interrupted one',
     within: 'CallRunner.startDue',
     find: 'isUpToDateLeader && ',
@@ -606,7 +613,7 @@ const bugs: readonly Mutant[] = [
   {
     bug: 'the period that fell due during a retry is left out',
     within: 'nextPeriod',
-    find: 'currentPeriod(nextMs, everyMs, now)',
+    find: 'currentPeriod(startedMs + everyMs, everyMs, now)',
     replace: 'currentPeriod(nextMs, everyMs, now + everyMs)',
     foundBy: 'after a long retry, the latest period',
   },

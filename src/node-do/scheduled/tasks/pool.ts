@@ -30,6 +30,8 @@ export class TaskObjectPool {
   private readonly expected = new Map<string, number>();
   /** Until when each of these objects is not woken. */
   private readonly avoided = new Map<string, number>();
+  /** The objects that have made an attempt after others had missed. */
+  private readonly proven = new Set<string>();
   private readonly toAbort: string[] = [];
   private calls = 0;
   private misses = 0;
@@ -77,6 +79,7 @@ export class TaskObjectPool {
 
   recordAttempt(object: string): void {
     this.avoided.delete(object);
+    if (this.misses > 0) this.proven.add(object);
     this.misses = 0;
   }
 
@@ -84,6 +87,7 @@ export class TaskObjectPool {
   recordMiss(object: string, reason: string): void {
     const { platform } = this;
     this.expected.delete(object);
+    this.proven.delete(object);
     this.avoided.set(object, platform.now() + avoidMs);
     if (++this.misses !== missesMax) return;
     this.waitingSinceMs = platform.wallTime();
@@ -137,15 +141,17 @@ export class TaskObjectPool {
 
   /**
    * Low numbers come first, because an object that exists starts sooner. During a gradual deployment, those may all
-   * run a version without task objects, so repeated misses lead to random ones.
+   * run a version without task objects, so repeated misses lead to random ones, and those that work come first.
    */
   private freeObject(): string | undefined {
     const { platform } = this;
+    const isFree = (object: string) => !this.occupied.has(object) && !this.expected.has(object);
+    for (const object of this.proven) if (isFree(object)) return object;
     const first = this.misses > missesPerAlarm ? Math.floor(platform.random() * namesMax) : 0;
     for (let n = first; n < first + namesMax; n++) {
       const object = taskObjectName(platform.slot, n % namesMax);
       const isAvoided = (this.avoided.get(object) ?? 0) > platform.now();
-      if (!isAvoided && !this.occupied.has(object) && !this.expected.has(object)) return object;
+      if (!isAvoided && isFree(object)) return object;
     }
     return undefined;
   }
