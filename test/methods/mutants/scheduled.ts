@@ -373,7 +373,7 @@ const bugs: readonly Mutant[] = [
   {
     bug: 'the periods drift',
     within: 'nextPeriod',
-    find: 'progress.atMs + everyMs',
+    find: 'startedMs + everyMs',
     replace: 'now + everyMs',
     foundBy: 'a repeating call does not drift',
   },
