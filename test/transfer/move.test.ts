@@ -13,6 +13,7 @@ import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { memberPaths } from '../../src/common/protocol/member.ts';
 import { sleep } from '../../src/common/runtime/clock.ts';
 import { withConfig } from '../../src/common/settings/config.ts';
+import { innermost } from '../../src/kv/commands/table.ts';
 import { createRouter } from '../../src/router/app.ts';
 import { problem } from '../../src/router/routing/problems.ts';
 import { Export } from '../../src/transfer/export.ts';
@@ -415,7 +416,10 @@ function beforeEachRevert(interfere: (attempt: number) => Promise<unknown>): voi
   let attempts = 0;
   fake.script = async (sent) => {
     const { op } = sent.request;
-    if (op.case === 'command' && fromBinary(CommandSchema, op.value).op.case === 'revert')
+    if (
+      op.case === 'command' &&
+      innermost(fromBinary(CommandSchema, op.value))?.op.case === 'revert'
+    )
       await interfere(++attempts);
     return script(sent);
   };

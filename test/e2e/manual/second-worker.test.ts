@@ -86,7 +86,7 @@ async function call(name: string, input: object = {}): Promise<unknown> {
 it("the store's leader runs the procedure", async () => {
   expect(await call('buy', { id: 'a' })).toEqual({ ok: true, ticket: 1 });
   expect(await call('buy', { id: 'a' })).toEqual({ ok: true, ticket: 1 });
-  expect(await call('rules')).toContain(21);
+  expect(await call('rules')).toContain(22);
   expect(log).not.toContain('ran in its caller');
 });
 

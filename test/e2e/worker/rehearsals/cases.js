@@ -103,7 +103,7 @@ it('a procedure at the leader meets all three faults, and is a write only if it 
   await expect(spend(db)).rejects.toMatchObject(refused);
   await takeLeaderAway(env, 'default');
   expect(await spend(db)).toBe(2);
-  expect((await status()).members.map(({ rules }) => rules?.applied)).toContain(20);
+  expect((await status()).members.map(({ rules }) => rules?.applied)).toContain(21);
 });
 
 it('fails: no write', async () => {
