@@ -14,17 +14,18 @@ const write = (run: Operator) => run.ok('PUT', '/t/acme/v1/kv/k', 1);
 
 function withAcme(
   title: string,
-  { nodes, size }: { nodes: number; size: number },
+  { nodes, size, seed }: { nodes: number; size: number; seed?: number },
   work: (run: Operator, view: OperatorView) => Promise<void>,
 ) {
-  scenario(title, { nodes, vars: { MEMBERS: '1', REPLACE_AFTER: 'off' } }, async (run) => {
+  const start = async (run: Operator) => {
     const view = new OperatorView(run);
     for (const group of run.fleet.groups.values())
       for (const slot of group.slots) restartProcess(group, slot);
     await run.create('acme', { size });
     await write(run).then(() => run.fleet.sleep(minute));
     await work(run, view);
-  });
+  };
+  scenario(title, { nodes, vars: { MEMBERS: '1', REPLACE_AFTER: 'off' } }, start, seed);
 }
 
 /** Until the returned function is called, the calls between the slots that `isCut` selects are refused. */
@@ -38,13 +39,14 @@ function cut({ fleet }: Operator, isCut: (ends: number[]) => boolean): () => voi
 
 // Only two calls may stay open beyond their timeout. If the fast voters have both when the slow one is first called,
 // that call times out, and no later one stays open. Seeds 70104286 and 70104377 of `--alerts` found this.
+// The order of those calls is random, and about three seeds in four show the alert.
 for (const [size, alerts] of [
   [3, []],
   [5, [['silent-member'], []]],
 ] as const)
   withAcme(
     `one slow voter of ${size} causes ${alerts.length} alerts`,
-    { nodes: 5, size },
+    { nodes: 5, size, seed: 3 },
     async (run, view) => {
       const { fleet } = run;
       Object.assign(fleet.layout, { distanceMs: 10 });

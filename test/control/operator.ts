@@ -100,13 +100,14 @@ export function scenario(
   title: string,
   setup: number | Setup,
   work: (run: Operator) => Promise<void>,
+  seed = 1,
 ) {
   test(title, async () => {
     for (const level of ['log', 'warn', 'error'] as const)
       vi.spyOn(console, level).mockReturnValue();
     const { nodes, vars }: Setup = typeof setup === 'number' ? { nodes: setup } : setup;
     const all = { OPEN_TENANTS: 'true', REPLACE_AFTER: '1m', ...vars };
-    const run = new Operator(1, { nodes, vars: all }, () => {});
+    const run = new Operator(seed, { nodes, vars: all }, () => {});
     Object.assign(run.fleet.layout, { distanceMs: 2 });
     const start = run.ok('PUT', '/v1/kv/k', 1).then(() => run.fleet.sleep(10_000));
     await run.fleet.world.settle(start.then(() => work(run)));
