@@ -98,7 +98,7 @@ describe.skipIf(etcdVersion() === null)("etcd's snapshot file", () => {
   });
 
   it('can be written for a tenant that has no keys', async () => {
-    await quorate('empty', 'snapshot', file('empty.db'), '--format', 'etcd');
+    await quorate('default', 'snapshot', file('empty.db'), '--format', 'etcd');
     expect(readFileSync(file('empty.db')).length % 512).toBe(32);
     await withRestored(file('empty.db'), async (url) => {
       expect((await call(url, 'kv/put', { key: base64('a') })).header.revision).toBe('2');

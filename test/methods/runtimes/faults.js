@@ -134,7 +134,7 @@ const table = {
     ),
   ],
   'unstorage sets': [
-    ['unknown', 'throws', 'throws', 'throws'],
+    ['works', 'throws', 'throws', 'throws'],
     withItem(async ({ faulty, prefix, stored }) => {
       await storageOf(faulty, prefix).setItem('a', 'new');
       return (await stored()) === 'new';
@@ -174,7 +174,7 @@ const table = {
     ),
   ],
   'kvNamespace puts': [
-    ['unknown', 'throws', 'throws', 'throws'],
+    ['works', 'throws', 'throws', 'throws'],
     withItem(async ({ faulty, prefix, stored }) => {
       await kvNamespace(faulty, { prefix }).put('a', 'new', { metadata: 1 });
       return (await stored()) === 'new';
