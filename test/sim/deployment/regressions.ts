@@ -7,6 +7,11 @@ type Regression = { readonly seed: number; readonly focus?: Focus; readonly bug:
  * bug also needs a test of its own.
  */
 export const regressions: readonly Regression[] = [
+  {
+    seed: 238051480,
+    focus: 'scheduled',
+    bug: 'task objects that could not reach their leader flooded it',
+  },
   { seed: 620234136, bug: 'concurrent runs of the same jobs multiplied, and flooded the registry' },
   { seed: 17, bug: 'a leader spun on the heartbeat of a sleeping replica that had replied' },
   { seed: 1956884904, bug: 'the checker expected `default` on every node despite MEMBERS=1' },

@@ -40,7 +40,9 @@ const keepAliveMs = 10_000;
 const alarmWaitMs = 1_000;
 /** A task's ending waits this long for its neighbors, so that one commit serves them all. */
 const reportWaitMs = 250;
-const retryPauseMs = 500;
+/** The pause doubles, because the leader wakes further objects while none can reach it. */
+const firstPauseMs = 500;
+const pauseMaxMs = 4_000;
 /** A report is repeated at least this long, because its lost response may have had a batch. */
 const repeatMs = 60_000;
 
@@ -172,12 +174,13 @@ export class TaskObject {
     const fields = { object: platform.name, instance, endings, wantsBatch };
     const deadline = platform.now() + Math.max(repeatMs, untilMs - platform.wallTime());
     this.mustAsk = false;
-    for (let mustRepeat = endings.length > 0; ;) {
+    let mustRepeat = endings.length > 0;
+    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMaxMs)) {
       const result = await platform.exchange(create(TaskReportSchema, fields));
       if (typeof result !== 'string') return result;
       mustRepeat ||= result === 'unknown';
       if (!mustRepeat || result === 'deleted' || platform.now() >= deadline) return null;
-      await new Promise((resolve) => setTimeout(resolve, retryPauseMs));
+      await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   }
 }
