@@ -31,8 +31,10 @@ import {
   type WireItem,
 } from './item.ts';
 
-/** The most comparisons, and the most operations in a branch. */
+/** The most comparisons, and the most operations in a branch, of a transaction that only reads. */
 export const txnOperationsMax = 128;
+/** The same limit for a transaction that writes. */
+export const commitOperationsMax = 1_000;
 
 /** How the target is compared with `value`. Default: `=`. Values compare as text, so `<` and `>` refuse a number. */
 type Op = '=' | '!=' | '<' | '>';

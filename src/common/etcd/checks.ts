@@ -44,8 +44,8 @@ export function checkDelete(request: DeleteRangeRequest): ValidationError {
  * Like `checkTxn`, but also limits the total number of operations. The state machine does not check
  * that, because the log may hold larger transactions from older versions.
  */
-export function checkNewTxn(request: TxnRequest): ValidationError {
-  return operationsIn(request) > maxTxnOpsInAll ? 'TooManyOps' : checkTxn(request);
+export function checkNewTxn(request: TxnRequest, opsMax = maxTxnOps): ValidationError {
+  return operationsIn(request) > maxTxnOpsInAll ? 'TooManyOps' : checkTxn(request, opsMax);
 }
 
 function operationsIn({ compare, success, failure }: TxnRequest): number {
@@ -56,10 +56,15 @@ function operationsIn({ compare, success, failure }: TxnRequest): number {
 }
 
 /** Validates every operation of every branch, then checks that no branch writes a key twice. */
-export function checkTxn(request: TxnRequest): ValidationError {
+export function checkTxn(request: TxnRequest, opsMax = maxTxnOps): ValidationError {
   return (
-    checkOps(request, maxTxnOps, 1) ?? checkBranch(request.success) ?? checkBranch(request.failure)
+    checkOps(request, opsMax, 1) ?? checkBranch(request.success) ?? checkBranch(request.failure)
   );
+}
+
+/** Whether the transaction has more operations than etcd allows. */
+export function exceedsEtcdLimit(request: TxnRequest): boolean {
+  return checkOps(request, maxTxnOps, 1) === 'TooManyOps';
 }
 
 /** A transaction that cannot write, even in a nested transaction, needs no log entry. */

@@ -25,6 +25,12 @@ export const maxMessageBytes = 2 * MiB;
 /** Operations in one list of a transaction (etcd's --max-txn-ops default). */
 export const maxTxnOps = 128;
 
+/** The same limit for a transaction of `/v1` that writes, and for a procedure. */
+export const maxCommitOps = 1_000;
+
+/** The comparisons with which a lock's fence wraps a transaction. */
+export const fenceOps = 2;
+
 /**
  * The total number of operations and compares in a transaction, including nested ones. More fail
  * with TooManyOps.

@@ -33,7 +33,7 @@ const tenantErrors: ReadonlySet<EtcdErrorName> = new Set<EtcdErrorName>([
 const reasons: Readonly<Partial<Record<Declined, string>>> = {
   busy: 'txn-conflict: its keys stayed busy until its timeout',
   'too-large':
-    'txn-too-large: it reads more than 1 MiB, or its commit has more than 128 comparisons or 1.5 MiB',
+    'txn-too-large: it reads more than 1 MiB, or its commit has more than 1,000 comparisons or 1.5 MiB',
   'too-slow': 'it has waited for something other than `tx`; use a task for such work',
   unawaited: 'it has used `tx` after it returned; await every function that uses `tx`',
   'too-many-operations': 'txn-too-large: it has made more than 10,000 operations of `tx`',

@@ -56,7 +56,7 @@ withDistantQuorum(
     const { db } = tenant;
     state.chosen = async (tx) => {
       await tx.list({ prefix: 'room/' });
-      await tx.getMany(upTo(300).map(String));
+      await tx.getMany(upTo(1_200).map(String));
       tx.put('a', 1);
     };
     const other = book(db, 0);

@@ -308,7 +308,7 @@ test('a conflict whose keys do not fit into the response is still retried', asyn
   expect(errors).toMatchObject([{ code: 'txn-conflict' }, { code: 'txn-conflict' }]);
 });
 
-test('a commit has at most 128 comparisons and writes, and warns once near that limit', async () => {
+test('a commit has at most 1,000 comparisons and writes, and warns once near that limit', async () => {
   const { db } = inProcess();
   const warned = warnings();
   const run = (on: Pick<Client, 'transaction'>, reads: number, writes: number) =>
@@ -318,17 +318,17 @@ test('a commit has at most 128 comparisons and writes, and warns once near that 
         for (const key of numbered(writes)) tx.put(key, 1);
       })
       .catch((error) => error.code);
-  await run(db, 100, 1);
+  await run(db, 800, 1);
   expect(warned).toEqual([]);
   for (const [on, max] of [
-    [db, 128],
-    [db.heldLock(await db.acquireLock('locks/job')), 126],
+    [db, 1_000],
+    [db.heldLock(await db.acquireLock('locks/job')), 1_000],
   ] as const) {
     expect(await run(on, max, max)).toBeUndefined();
     expect(await run(on, max + 1, 1)).toBe('txn-too-large');
     expect(await run(on, 0, max + 1)).toBe('txn-too-large');
   }
-  expect(warned).toEqual([[expect.stringContaining('128 comparisons')]]);
+  expect(warned).toEqual([[expect.stringContaining('1000 comparisons')]]);
   const read = (tx: Transaction) => tx.list({ prefix: 'n/' }, { limit: 127 });
   expect(await attemptsOf(db, read, () => db.put('n/1126', 2))).toBe(2);
 });
