@@ -41,7 +41,8 @@ async function defineCommands(program: Command, invoked: string): Promise<void> 
   if (isKeyCommand(invoked)) defineKeyCommands(program);
   else {
     await defineServer(program);
-    (await import('./commands/define.ts')).defineClient(program);
+    const { etcdCommands } = await import('./etcd-commands.ts');
+    (await import('./commands/define.ts')).defineClient(program, etcdCommands);
   }
   program
     .command('version')

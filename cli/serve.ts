@@ -6,12 +6,12 @@ import { useLogFormat } from './log-format.ts';
 import { exampleUrl, type Flags, planServer } from './serve/plan.ts';
 import { startServer } from './serve/start.ts';
 import { supervise } from './serve/supervise.ts';
-import { trimEnvironment } from './serving/environment.ts';
+import { prefixedVariables, trimEnvironment } from './serving/environment.ts';
 import { surviveLostLog } from './serving/lost-log.ts';
 import { stopRequest, wasStopRequested } from './serving/stop-request.ts';
 import type { WorkerCode } from './serving/workerd-config.ts';
 import type { ServiceSettings } from './serving/workerd-process.ts';
-import { prefixedVariables, variablesHelp } from './settings.ts';
+import { variablesHelp } from './settings.ts';
 import { explainUnknownFlag } from './unsupported-flags.ts';
 
 interface Defaults {

@@ -11,6 +11,7 @@ const root = join(import.meta.dirname, '..');
  */
 const published: Readonly<Record<string, string>> = {
   'src/worker': 'worker',
+  'src/service': 'service',
   'src/embed/open-store': 'store',
   'src/embed/open-tenant': 'tenant',
   'src/embed/types': 'store/types',

@@ -1,4 +1,5 @@
 /** The destinations of `quorate tenants backup`: a directory or an S3 bucket. */
+
 import { createReadStream } from 'node:fs';
 import { mkdir, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, posix, resolve } from 'node:path';
@@ -15,8 +16,8 @@ import { contentOf, partBytes, saveAll } from '../../src/backup/parts.ts';
 import { isS3, S3Files } from '../../src/backup/s3.ts';
 import { backupsIn, brokenChain, chainOf, partsNamed } from '../../src/backup/saved.ts';
 import type { Jurisdiction } from '../../src/common/placement/jurisdiction.ts';
-import { bucketAuthorities } from '../backup-settings.ts';
-import { prefixedVariables } from '../settings.ts';
+import { bucketAuthorities } from '../serving/backup-settings.ts';
+import { prefixedVariables } from '../serving/environment.ts';
 import { interruptedDownload, type Snapshot, saveSnapshot } from './snapshot.ts';
 
 export const backupKeys = () => process.env[keysName]?.trim() ?? '';

@@ -14,16 +14,17 @@ import { repeated } from './flags.ts';
 import { memberTable, print, table } from './output.ts';
 import { adminEndpoint, type Endpoint, requestJson } from './requests.ts';
 import { defineAction } from './run.ts';
+import type { EtcdFiles } from './snapshots/etcd-files.ts';
 import { defineRestore } from './snapshots/restore.ts';
 import { defineSnapshot } from './snapshots/save.ts';
 import { defineStatus } from './status.ts';
 
-export function defineService(program: Command): void {
+export function defineService(program: Command, etcdFiles: EtcdFiles): void {
   defineStatus(program);
   defineMembers(program);
   defineTokens(program);
-  defineSnapshot(program);
-  defineRestore(program);
+  defineSnapshot(program, etcdFiles);
+  defineRestore(program, etcdFiles);
 }
 
 function defineMembers(program: Command): void {

@@ -2,8 +2,9 @@
  * Decides whether a server serves clients that have no token. It goes by flags and variables alone, so the
  * contents of the data directory never open a server.
  */
+import { bracketed } from '../serving/host.ts';
 import { type Address, isLoopback } from '../serving/urls.ts';
-import { bracketed, type WorkerSettings } from '../serving/workerd-config.ts';
+import type { WorkerSettings } from '../serving/workerd-config.ts';
 
 export type Access = Pick<WorkerSettings, 'openDefault' | 'openHosts' | 'closesHttpPort'>;
 

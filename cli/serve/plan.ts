@@ -10,11 +10,11 @@ import { type CertificateFlags, isOn, readCertificates } from '../serving/certif
 import { readCluster } from '../serving/cluster-file.ts';
 import { useForceFlag } from '../serving/force-new-cluster.ts';
 import { refuseForeignData } from '../serving/foreign-data.ts';
+import { bracketed } from '../serving/host.ts';
 import type { NodeOptions } from '../serving/node-options.ts';
 import { renewable } from '../serving/renewal.ts';
 import { secretIn } from '../serving/secrets.ts';
 import { type Address, addressIn, originOf } from '../serving/urls.ts';
-import { bracketed } from '../serving/workerd-config.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
 import { settingsFromEnvironment } from '../settings.ts';
 import { checkOtherPorts } from '../tenant-certificates.ts';

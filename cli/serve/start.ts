@@ -9,6 +9,7 @@ import type { Cluster } from '../serving/cluster-file.ts';
 import { hasBeenUsed, lockData } from '../serving/data-lock.ts';
 import { joinCluster } from '../serving/founding.ts';
 import { arePortsFree, refuseUsedPorts, type WantedPort } from '../serving/free-port.ts';
+import { bracketed } from '../serving/host.ts';
 import type { NodeOptions } from '../serving/node-options.ts';
 import {
   type RenewingService,
@@ -16,7 +17,7 @@ import {
   startRenewingService,
 } from '../serving/renewing-service.ts';
 import type { Address } from '../serving/urls.ts';
-import { bracketed, type WorkerCode } from '../serving/workerd-config.ts';
+import type { WorkerCode } from '../serving/workerd-config.ts';
 import type { ServiceSettings } from '../serving/workerd-process.ts';
 import { refuseUnusableCertificates } from '../serving/workerd-trial.ts';
 import { limitYoungGeneration } from '../serving/young-generation.ts';

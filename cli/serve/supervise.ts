@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diskPaths } from '../../src/common/cluster/disk.ts';
+import { sendToWorker } from '../bridge/common/local-server.ts';
 import { monitorCertificates, monitorNodes } from '../monitor.ts';
-import { sendToWorker } from '../serving/disk-space.ts';
 import { rebuildCluster } from '../serving/force-new-cluster.ts';
 import { serveMetricsUrls } from '../serving/metrics-urls.ts';
 import { filesMaxOf } from '../serving/open-files.ts';

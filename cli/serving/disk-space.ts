@@ -4,10 +4,10 @@
  * If a commit fails, workerd restarts the object and the outcome of its writes is unknown. So the disk counts as
  * full while a reserve is still left, and members reject writes without trying them.
  */
-import { once } from 'node:events';
+
 import { type StatsFs, statfsSync } from 'node:fs';
-import { type IncomingMessage, request } from 'node:http';
 import { type DiskSpace, diskPaths } from '../../src/common/cluster/disk.ts';
+import { sendToWorker } from '../bridge/common/local-server.ts';
 
 const mebibyte = 1_024 * 1_024;
 const measureEveryMs = 250;
@@ -116,21 +116,4 @@ export class DiskWatch {
 function differs(space: DiskSpace, reported: DiskSpace): boolean {
   const change = Math.abs(space.freeBytes - reported.freeBytes);
   return space.room !== reported.room || change > reportedShare * reported.freeBytes;
-}
-
-export async function sendToWorker(
-  socketPath: string,
-  path: string,
-  body: object,
-): Promise<boolean> {
-  try {
-    const sent = request({ socketPath, path, method: 'POST', agent: false });
-    const [response] = (await once(sent.end(JSON.stringify(body)), 'response')) as [
-      IncomingMessage,
-    ];
-    response.resume();
-    return response.statusCode === 204;
-  } catch {
-    return false;
-  }
 }

@@ -1,3 +1,5 @@
+import { s3Variables } from '../../src/backup/s3.ts';
+import { settings } from '../../src/common/settings/settings.ts';
 import { trimmedVariables } from '../../src/common/settings/trim-settings.ts';
 
 /**
@@ -14,4 +16,28 @@ export function trimEnvironment(names?: RegExp): void {
  */
 export function withoutTelemetry(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith('OTEL_')));
+}
+
+/** PORT, HOST and DATA_DIR have no other name, because Kubernetes sets QUORATE_PORT for a service named quorate. */
+export const prefixableNames = [
+  ...Object.values(settings).map(({ name }) => name),
+  ...s3Variables,
+  ...['EVICT_IDLE', 'AWS_CA_BUNDLE', 'CLUSTER_SECRET'],
+  ...['OTEL_EXPORTER_OTLP_PROTOCOL', 'OTEL_SDK_DISABLED'],
+];
+
+/** Returns the variables that `env` has with the prefix QUORATE_, by their short names. Throws if two spellings differ. */
+export function prefixedVariables(
+  env: NodeJS.Dict<string>,
+  names: readonly string[] = prefixableNames,
+): Record<string, string> {
+  const variables: Record<string, string> = {};
+  for (const name of names) {
+    const value = env[`QUORATE_${name}`];
+    if (!value) continue;
+    if (env[name] && env[name] !== value)
+      throw new Error(`${name} and QUORATE_${name} have different values; unset one of them`);
+    variables[name] = value;
+  }
+  return variables;
 }

@@ -2,6 +2,7 @@
  * etcd's --listen-metrics-urls: addresses that serve only /metrics and the health checks. They need
  * no token, because the kubelet's probes and most scrapers send none.
  */
+
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type RequestListener, request, type Server } from 'node:http';
@@ -9,14 +10,15 @@ import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect } from 'node:net';
 import { pipeline } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
+import { admittedBy } from '../bridge/common/local-server.ts';
 import { listenOptions } from './any-address.ts';
 import type { Certificates } from './certificates.ts';
 import { certificateRefusal, logRefusal, trustIntermediates } from './client-certificates.ts';
-import { admittedBy, type OpenFiles } from './open-files.ts';
+import { bracketed } from './host.ts';
+import type { OpenFiles } from './open-files.ts';
 import type { ListenAddress } from './peer-http.ts';
 import { renewOnConnection } from './renewal.ts';
 import { nodeTlsOptions } from './tls-policy.ts';
-import { bracketed } from './workerd-config.ts';
 
 export interface MetricsSource {
   /** The service's private socket. */

@@ -5,7 +5,7 @@
 
 import type { EventEmitter } from 'node:events';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
-import { connect, type Socket } from 'node:net';
+import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diskPaths } from '../../src/common/cluster/disk.ts';
 import {
@@ -17,16 +17,12 @@ import {
 import { NoFiles } from '../../src/common/protocol/not-sent.ts';
 import { dateMs } from '../../src/common/runtime/clock.ts';
 import { logThrottle } from '../../src/common/util/log-throttle.ts';
-import { sendToWorker } from './disk-space.ts';
+import { type FileLimit, type FileUse, sendToWorker } from '../bridge/common/local-server.ts';
 
 const reserveShare = 0.16;
 const reserveMax = 2_048;
-/**
- * The share of the reserve that a connection may use. A `lasting` one stays for as long as its client wants. The `brief`
- * calls of connected clients end by a deadline. Health checks and renewals are `vital`, and queue for `vitalConnections` instead.
- */
+/** The share of the reserve that a connection may use. Vital ones queue for `vitalConnections` instead. */
 const reserveShares = { lasting: 0, brief: 0.1, vital: 0 };
-export type FileUse = keyof typeof reserveShares;
 /** If databases have taken the spare files, this many connections may still use most of the reserve. */
 const lastConnections = { count: 16, share: 0.75 };
 const vitalConnections = { min: 4, share: 0.15, waitMs: 3_000 };
@@ -85,7 +81,7 @@ export function countedWorkerd(
   };
 }
 
-export class OpenFiles {
+export class OpenFiles implements FileLimit {
   private readonly max: number;
   private readonly reserve: number;
   private readonly margin: number;
@@ -282,15 +278,3 @@ export class OpenFiles {
     this.uncounted -= uncounted;
   }
 }
-
-/** Returns the `createConnection` option of Node's HTTP client. */
-export function admittedBy(files: OpenFiles, use: FileUse, open: () => Socket) {
-  return (_?: unknown, done?: (error: Error | null, socket: Socket) => void) =>
-    void files.connect(use, open).then(
-      (socket) => done?.(null, socket),
-      (error: Error) => done?.(error, undefined as never),
-    );
-}
-
-/** For a service that this process has not started. */
-export const unlimitedFiles = new OpenFiles(Number.POSITIVE_INFINITY, () => {});

@@ -3,13 +3,16 @@
  * local disk, and one HTTP socket. The gRPC bridge may have its own socket. A cluster node has
  * another socket for its peers, and calls them as external services.
  */
+
 import { isIP } from 'node:net';
 import { noCertificateHeader } from '../../src/common/auth/client-certificate.ts';
 import { selfHostedBudgetBytes } from '../../src/common/memory/budget.ts';
 import { ownBindingsName } from '../../src/common/settings/config.ts';
 import { plainNames, type Variables } from '../../src/common/settings/settings.ts';
+import type { BackupSettings } from './backup-settings.ts';
 import type { Certificates } from './certificates.ts';
 import { type Cluster, listOf, numberOf } from './cluster-file.ts';
+import { bracketed } from './host.ts';
 
 /** The version of workerd's behaviour that a Worker is written for. */
 export interface Compatibility {
@@ -81,21 +84,6 @@ export interface WorkerSettings {
   readonly authorities?: readonly string[];
   /** Not set on a standalone server, which hosts all slots of all tenants. */
   readonly node?: NodeSettings;
-}
-
-/** Backups of tenants (src/control/backups/storage.ts). */
-export interface BackupSettings {
-  /** BACKUP_EVERY, BACKUP_KEEP and BACKUP_TO. */
-  readonly variables: Readonly<Record<string, string>>;
-  /**
-   * The names of the secret variables, such as the S3 credentials, which are passed in the
-   * environment.
-   */
-  readonly secrets: readonly string[];
-  /** The absolute path of the backup directory, or null if backups go to S3. */
-  readonly directory: string | null;
-  /** Private CAs that the S3 endpoint may use, in PEM. */
-  readonly authorities?: readonly string[];
 }
 
 export interface NodeSettings {
@@ -353,11 +341,6 @@ export function tlsOptions({ chain, authorities, policy }: Certificates, keyName
 
 function socketAddress({ host, port }: Pick<WorkerSettings, 'host' | 'port'>): string {
   return `${bracketed(host)}:${port}`;
-}
-
-/** Puts an IPv6 address in brackets, so that a port can follow it. */
-export function bracketed(host: string): string {
-  return host.includes(':') ? `[${host}]` : host;
 }
 
 /**

@@ -5,6 +5,7 @@
  * `url` responds by the time `startService` returns. workerd never outlives the process that
  * started it, even if that is killed with SIGKILL (see `spawnGuard`).
  */
+
 import type { ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -27,6 +28,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { measurePath } from '../../src/common/cluster/disk.ts';
 import { processMetricsPath } from '../../src/common/cluster/local-members.ts';
 import { rotationPath } from '../../src/common/cluster/nodes.ts';
+import type { FrameDoor } from '../bridge/common/local-server.ts';
 import { workerdHost } from './any-address.ts';
 import type { Certificates } from './certificates.ts';
 import { checkDatabases } from './check-databases.ts';
@@ -38,6 +40,7 @@ import { DiskWatch } from './disk-space.ts';
 import { withoutTelemetry } from './environment.ts';
 import { refuseUsedPorts } from './free-port.ts';
 import { spawnGuard, spawnIgnoringHangUp } from './guard.ts';
+import { bracketed } from './host.ts';
 import { countedWorkerd, filesMaxOf, OpenFiles } from './open-files.ts';
 import {
   claimPrivateDirectory,
@@ -48,7 +51,6 @@ import type { RotationState } from './rotation.ts';
 import { serveUptime } from './serving-time.ts';
 import { prepareStopNotice } from './stop-notice.ts';
 import {
-  bracketed,
   clientKeyName,
   headersName,
   type NodeSettings,
@@ -104,12 +106,6 @@ export interface ServiceSettings
 export interface Exit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
-}
-
-/** The private socket at which one workerd takes requests as frames, until it is `stopping`. */
-export interface FrameDoor {
-  readonly path: string;
-  readonly stopping: AbortSignal;
 }
 
 export interface Service {

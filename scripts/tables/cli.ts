@@ -1,12 +1,14 @@
 /** The tables of commands and flags, with the text of `--help`. */
+
 import { type Argument, Command } from 'commander';
 import { defineClient } from '../../cli/commands/define.ts';
+import { etcdCommands } from '../../cli/etcd-commands.ts';
 import { ignoredFlags } from '../../cli/etcd-flags.ts';
 import { defineServe } from '../../cli/serve.ts';
 import { code, prose, table } from './markdown.ts';
 
 const client = new Command('quorate');
-defineClient(client);
+defineClient(client, etcdCommands);
 
 export function commandTable(): string {
   const rows = client.commands.map((command) => [

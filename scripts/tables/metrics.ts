@@ -9,6 +9,7 @@ import { registerMember } from '../../src/common/cluster/local-members.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { createRouter } from '../../src/router/app.ts';
+import { addEtcdRoutes } from '../../src/router/etcd/routes.ts';
 import { clusterMetrics, snapshotMetrics } from '../../src/router/metrics/cluster-metrics.ts';
 import { nodeMetrics } from '../../src/router/metrics/node-metrics.ts';
 import { fakeMembers, success } from '../../test/router/support/members.ts';
@@ -60,7 +61,7 @@ async function scrape(query: string): Promise<string> {
   const fake = fakeMembers(success);
   fake.onOtherRequest = (name) =>
     Response.json({ ...memberStatusOf(name, newCounters()), commitMs: 0 });
-  const app = createRouter();
+  const app = createRouter('', addEtcdRoutes);
   await app.request('/v3/kv/range', { method: 'POST', body: '{"key":"YQ=="}' }, fake.env);
   return (await app.request(`/metrics${query}`, {}, fake.env)).text();
 }

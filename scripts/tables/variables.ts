@@ -1,5 +1,6 @@
 /** The tables of variables, with the text of `quorate serve --help`. */
-import { prefixableNames, variablesHelp } from '../../cli/settings.ts';
+import { prefixableNames } from '../../cli/serving/environment.ts';
+import { variablesHelp } from '../../cli/settings.ts';
 import { code, prose, table } from './markdown.ts';
 
 const shortNames = new RegExp(

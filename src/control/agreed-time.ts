@@ -1,10 +1,4 @@
-/**
- * The time for decisions that delete something, or that set a date for it (consensus rule 21). In a cluster,
- * this node's clock may be wrong, so the registry's leader supplies a time that a majority agrees with.
- */
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { nodeList } from '../common/cluster/node-list.ts';
-import { pingAllNodes } from '../common/cluster/nodes.ts';
 import { PingSchema, WallTimeSchema } from '../common/gen/member_pb.js';
 import { dateMs, steadyMs } from '../common/runtime/clock.ts';
 import { perIsolate } from '../common/runtime/isolate.ts';
@@ -52,7 +46,7 @@ export async function isSoleVotersClockWrong(env: ControlEnv, isRecovered: boole
   const byRegistry = await withTimeout(soleVoterQueryMs, () => isClockWrong(env)).catch(() => null);
   if (byRegistry !== null) return byRegistry;
   const sentAt = dateMs();
-  const { timesMs, unreachable } = await pingAllNodes(env);
+  const { timesMs = [], unreachable = [] } = (await env.routing.nodes?.ping(env)) ?? {};
   if (timesMs.length === 0 && (isRecovered || unreachable.length === 0)) return false;
   const known = timesMs.filter((timeMs) => timeMs > 0);
   if (known.length === 0) throw new Error('no other node has reported its time');
@@ -65,8 +59,7 @@ function differs(timeMs: number, sentAt: number): boolean {
 
 async function correctionOf(context: ControlContext): Promise<number | null> {
   const { env } = context;
-  const isCluster = env.SERVING_TIME !== undefined && nodeList(env) !== null;
-  if (!isCluster || !(await registryExists(context))) return null;
+  if (!env.routing.nodes?.hasOwnClock(env) || !(await registryExists(context))) return null;
   const sentAt = dateMs();
   const op = { case: 'askTime', value: create(PingSchema) } as const;
   const response = await sendToRegistry(context, { kind: 'read', op });

@@ -1,16 +1,15 @@
 /** The bindings and variables of the control plane. */
 
 import type { DestinationVariables, Suffix } from '../backup/destination.ts';
-import { nodeList } from '../common/cluster/node-list.ts';
-import type { NodesEnv } from '../common/cluster/nodes.ts';
 import { isLocationHint, type LocationHint } from '../common/placement/location-hints.ts';
 import { configOf } from '../common/settings/config.ts';
 import type { GroupEnv } from '../group/env.ts';
+import { isCluster } from '../group/env.ts';
 
 /** The R2 buckets for the backups of tenants with a jurisdiction, such as BACKUPS_EU. */
 type JurisdictionBuckets = { readonly [Name in `BACKUPS${Suffix}`]?: R2Bucket };
 
-export interface ControlEnv extends GroupEnv, NodesEnv, DestinationVariables, JurisdictionBuckets {
+export interface ControlEnv extends GroupEnv, DestinationVariables, JurisdictionBuckets {
   /** Unlike the runtime's own `fetch`, this binding can reach private addresses. */
   readonly ALERTS?: Pick<Fetcher, 'fetch'>;
   readonly BACKUPS?: R2Bucket;
@@ -20,8 +19,14 @@ export interface ControlEnv extends GroupEnv, NodesEnv, DestinationVariables, Ju
   readonly BACKUP_NETWORK?: Pick<Fetcher, 'fetch'>;
 }
 
-/** Ignores names that are not regions. A cluster of nodes has no regions, and so no replicas. */
+/**
+ * Whether a tenant's regions decide where its members go. A cluster of nodes only records them, and has no replicas.
+ * A standalone server runs all objects in one process, but assigns their slots as Cloudflare does.
+ */
+export const placesByRegion = (env: GroupEnv): boolean => !isCluster(env);
+
+/** Ignores names that are not regions. */
 export function registryReplicas(env: ControlEnv): LocationHint[] {
-  const names = nodeList(env) === null ? configOf(env).registryReplicas : null;
+  const names = placesByRegion(env) ? configOf(env).registryReplicas : null;
   return names ? [...new Set(names)].filter(isLocationHint) : [];
 }

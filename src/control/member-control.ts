@@ -3,7 +3,6 @@
  * reports to it. The Durable Object (src/entrypoints/member.ts) and the simulators share this class.
  */
 
-import { recordLocalTenant } from '../common/cluster/local-tenants.ts';
 import { hintsAround } from '../common/placement/location-hints.ts';
 import {
   type FoundingVerdict,
@@ -15,7 +14,7 @@ import {
 } from '../common/protocol/member.ts';
 import type { RegistryHealth } from '../common/reports/registry-health.ts';
 import type { MemberReport } from '../common/reports/usage.ts';
-import { configOf, isSelfHosted, withConfig } from '../common/settings/config.ts';
+import { configOf, withConfig } from '../common/settings/config.ts';
 import { memberStub } from '../group/post.ts';
 import { isSoleVotersClockWrong } from './agreed-time.ts';
 import { alertOnRegistry } from './alerts/registry.ts';
@@ -24,9 +23,7 @@ import type { ControlEnv } from './env.ts';
 import { JobConnections } from './jobs/connections.ts';
 import { followRegistryReplicas } from './members/registry-move.ts';
 import { watchVoters } from './members/replacement.ts';
-import { growBuiltInGroups } from './nodes/balance.ts';
-import { requestRebalance, storeNodeList } from './nodes/change.ts';
-import { discoverLocalTenants } from './nodes/discovery.ts';
+import { nodeControlOf } from './node-control.ts';
 import { checkFounding } from './restore/founding.ts';
 import { type RunningJobs, runDueJobs } from './runner.ts';
 import { SurveyServer } from './survey/remote.ts';
@@ -57,7 +54,8 @@ export class MemberControl {
   private controlEnv(): ControlEnv {
     const env = this.hintedEnv();
     const { tenant, place = 0 } = this.host.name ?? {};
-    if (tenant !== systemTenant || isSelfHosted(env) || !env.subrequests) return env;
+    if (tenant !== systemTenant || !env.routing.hasWorkerLimits(env) || !env.subrequests)
+      return env;
     this.connections ??= new JobConnections(env.subrequests, () =>
       memberStub(env, tenant, place).fetch(memberPaths.probe),
     );
@@ -67,7 +65,7 @@ export class MemberControl {
   /** A member may be the first to call the registry or another tenant, so its calls need hints too. */
   private hintedEnv(): ControlEnv {
     const env = this.host.env();
-    if (isSelfHosted(env) || configOf(env).locationHints) return env;
+    if (!env.routing.hasRegions(env) || configOf(env).locationHints) return env;
     const ownHints = () => hintsAround(this.host.region());
     let hints: string | undefined;
     return withConfig(env, {
@@ -82,18 +80,14 @@ export class MemberControl {
 
   onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
     const env = this.controlEnv();
-    void storeNodeList(env).then(() => growBuiltInGroups(env, tenant));
+    nodeControlOf(env)?.onMemberStart(env, tenant);
     const { platform, reportsDaily } = configOf(env);
     const isBuiltIn = tenant === systemTenant || isDefaultId(tenant);
     // This reads the registry once in each isolate, which on Cloudflare may be whenever a member wakes.
     if (isBuiltIn || platform !== 'cloudflare' || !reportsDaily) void scheduleBackups(env);
-    void discoverLocalTenants(env);
     if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);
     // On Cloudflare each member may have its own isolate, so only these tenants log the warning.
     if (isBuiltIn) void warnOfLostData(env);
-    void recordLocalTenant(env, tenant).then((isNew) =>
-      isNew ? requestRebalance(env) : undefined,
-    );
   }
 
   checkFounding(tenant: TenantId, depth: number): Promise<FoundingVerdict> {

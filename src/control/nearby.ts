@@ -9,7 +9,6 @@ import { replicaSlots } from '../common/placement/location-hints.ts';
 import { foundingSlots } from '../common/protocol/limits.ts';
 import { memberPaths, systemTenant } from '../common/protocol/member.ts';
 import { steadyMs } from '../common/runtime/clock.ts';
-import { isSelfHosted } from '../common/settings/config.ts';
 import { operator } from '../group/credentials.ts';
 import { type Deadline, remainingMs, startDeadline } from '../group/deadline.ts';
 import { groupSize } from '../group/env.ts';
@@ -30,7 +29,7 @@ export interface NearbyRows {
 }
 
 export function hasNearbyRegistry(env: ControlEnv): boolean {
-  return !isSelfHosted(env) && registryReplicas(env).length > 0;
+  return env.routing.hasRegions(env) && registryReplicas(env).length > 0;
 }
 
 /** Reads one row, with no bound on its staleness. */

@@ -4,7 +4,6 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { nodeList } from '../common/cluster/node-list.ts';
 import { checkNewTxn } from '../common/etcd/checks.ts';
 import type { KeyValue } from '../common/gen/mvcc_pb.js';
 import {
@@ -29,7 +28,7 @@ import { RecentMap } from '../common/util/recent-map.ts';
 import type { SendOptions } from '../group/build-request.ts';
 import { type Credentials, operator } from '../group/credentials.ts';
 import type { Deadline } from '../group/deadline.ts';
-import { groupSize } from '../group/env.ts';
+import { groupSize, isCluster } from '../group/env.ts';
 import { groupOf } from '../group/group.ts';
 import { setupAdvice, tooManyCalls } from '../group/platform-errors.ts';
 import { type PreparedRequest, prepareRange, prepareTxn, prepareWrite } from '../group/prepare.ts';
@@ -171,7 +170,7 @@ async function readRegistry(
   }
   const known = cache();
   const exists = registryExists(context);
-  if (!known.isKnownToExist && !known.hasEarlyReadFailed && nodeList(env) === null) {
+  if (!known.isKnownToExist && !known.hasEarlyReadFailed && !isCluster(env)) {
     // If the read succeeds, nothing waits for the check.
     exists.catch(() => {});
     const caller = { env, deadline, tenant: systemTenant, credentials: operator };

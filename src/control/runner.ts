@@ -32,7 +32,7 @@ import {
 } from './jobs/job.ts';
 import { groupMoveReconciler } from './members/group-move.ts';
 import { replacementReconciler } from './members/replacement.ts';
-import { rebalanceReconciler } from './nodes/rebalance.ts';
+import { nodeControlOf } from './node-control.ts';
 import { type InvalidRow, parseEach, parseRow } from './parse-row.ts';
 import {
   type ControlContext,
@@ -66,7 +66,11 @@ const reconcilers: Readonly<Record<JobKind, Reconciler>> = {
   tenant: tenantReconciler,
   replacement: replacementReconciler,
   move: groupMoveReconciler,
-  rebalance: rebalanceReconciler,
+  rebalance: {
+    sharesSteps: true,
+    reconcile: async (context, job) =>
+      nodeControlOf(context.env)?.rebalance(context, job) ?? { status: 'done' },
+  },
   recheck: recheckReconciler,
   backups: backupReconciler,
   restore: restoreReconciler,

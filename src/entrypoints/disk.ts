@@ -13,6 +13,7 @@ import { backlogPath, framesPath } from '../common/protocol/encoding/relay-frame
 import { memberPaths } from '../common/protocol/member.ts';
 import { configOf } from '../common/settings/config.ts';
 import type { WorkerEnv } from '../router/env.ts';
+import { addEtcdRoutes } from '../router/etcd/routes.ts';
 import { serveFrames } from '../self-hosted/endpoints/frames.ts';
 import { recordOutage } from '../self-hosted/endpoints/outage-alerts.ts';
 import { recordBacklog } from '../self-hosted/endpoints/relay-refusals.ts';
@@ -29,7 +30,7 @@ export class DiskDoor extends WorkerEntrypoint<WorkerEnv> {
     const { pathname } = new URL(request.url);
     if (pathname === framesPath)
       return serveFrames(request, this.ctx, (framed, ctx) => {
-        serve ??= fetchHandlerAt('');
+        serve ??= fetchHandlerAt('', { addApi: addEtcdRoutes });
         return serve(framed, env, ctx);
       });
     if (pathname === diskPaths.outage) {

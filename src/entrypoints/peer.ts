@@ -20,6 +20,7 @@ import {
   copiesPath,
   memberUrl,
   misdirectedStatus,
+  type NodesEnv,
   nodeHeaders,
   pingStatus,
   rebuildPaths,
@@ -45,7 +46,7 @@ import { ownEnv } from './config.ts';
 
 const encoder = new TextEncoder();
 
-export class PeerDoor extends WorkerEntrypoint<WorkerEnv> {
+export class PeerDoor extends WorkerEntrypoint<WorkerEnv & NodesEnv> {
   override async fetch(request: Request): Promise<Response> {
     const env = ownEnv(this.env);
     const header = (name: keyof typeof nodeHeaders) => request.headers.get(nodeHeaders[name]) ?? '';

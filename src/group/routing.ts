@@ -20,6 +20,8 @@ import type { RequestTimer } from './request-timer.ts';
 export interface Routing<Env extends StubEnv> {
   /** Whether location hints decide where objects run. */
   hasRegions(env: Env): boolean;
+  /** Whether Cloudflare's limits on an invocation apply, such as those on its subrequests and open connections. */
+  hasWorkerLimits(env: Env): boolean;
   /** The number of members of a new group. */
   groupSize(env: Env, tenant: string): GroupSize;
   /** Returns a stub for one attempt. */
@@ -38,6 +40,14 @@ export interface Routing<Env extends StubEnv> {
 export interface Nodes<Env> {
   /** Whether the members are spread over a cluster. A standalone server hosts all of them. */
   isCluster(env: Env): boolean;
+  /** Whether nodes have joined or left since the cluster was created. */
+  haveChanged(env: Env): boolean;
+  /** Whether this node's clock may differ from that of the registry's leader. */
+  hasOwnClock(env: Env): boolean;
+  /** Returns the clocks of the other nodes that respond, and the numbers of the rest. Only a cluster can be pinged. */
+  ping(
+    env: Env,
+  ): Promise<{ readonly timesMs: readonly number[]; readonly unreachable: readonly number[] }>;
   topologyOf(env: Env, tenant: TenantId): Topology;
   /** Whether this node reaches no other, although the tenant needs one. */
   isCutOff(env: Env, tenant: TenantId): false | Promise<boolean>;
@@ -62,6 +72,7 @@ export interface Admission<Env> {
 
 /** The node's disk, which may be full. */
 export interface Disk<Env> {
+  isFull(): boolean;
   /** Whether the request is a write that no member has room for. */
   blocks(request: RoutedRequest<Env>): boolean;
   /** Names the full disk if it has caused the failure. An unknown outcome stays unknown. */
@@ -110,6 +121,7 @@ export interface Refusal {
 /** `npm start` uses this routing too, because it emulates Cloudflare. */
 export const cloudflareRouting: Routing<StubEnv> = {
   hasRegions: () => true,
+  hasWorkerLimits: () => true,
   groupSize: (env) => configOf(env).members ?? defaultGroupSize,
   stub: ({ env, tenant, slot }, hint) => newStub(env, tenant, memberName(tenant, slot), hint),
 };

@@ -21,8 +21,9 @@ import { gatewayError } from './etcd/errors.ts';
 import { pageNotFound, redirectTo } from './etcd/headers.ts';
 import { normalizePath } from './etcd/paths.ts';
 import {
+  type AddApi,
   addDeploymentRoutes,
-  addEtcdRoutes,
+  addMetricsRoute,
   addRestRoutes,
   type ServeUnrouted,
 } from './handlers/apis.ts';
@@ -42,7 +43,7 @@ const openEnvOf = perEnv((env: RouterEnv) => withConfig(env, { openDefault: true
 const nothingPresented = { token: null, secret: null, certificate: null };
 
 /** Creates the router. `prefix` is the path under which it is mounted. Call it with the result of `ownEnv`. */
-export function createRouter(prefix = '') {
+export function createRouter(prefix = '', addApi?: AddApi) {
   const app = new Hono<{ Bindings: RequestContext }>({
     getPath: (_, given) => given?.env?.site.path ?? '',
   });
@@ -98,7 +99,8 @@ export function createRouter(prefix = '') {
     }
   };
   const notFound = authenticated(etcdSurface, (incoming) => serveUnrouted(incoming, pageNotFound));
-  addEtcdRoutes(route, serveUnrouted);
+  addApi?.(route, serveUnrouted);
+  addMetricsRoute(route);
   addRestRoutes(route);
   addPublicRoutes(route);
   addDeploymentRoutes(route, notFound);

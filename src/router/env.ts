@@ -1,13 +1,7 @@
 /** The bindings that only the router uses, in addition to those of the control plane. */
 
 import { fallbackHints, hintsNear, type Origin } from '../common/placement/location-hints.ts';
-import {
-  configOf,
-  isSelfHosted,
-  lacksFlag,
-  perEnv,
-  withConfig,
-} from '../common/settings/config.ts';
+import { configOf, lacksFlag, perEnv, withConfig } from '../common/settings/config.ts';
 import type { ControlEnv } from '../control/env.ts';
 import type { KeepAlive, RequestOptions } from '../group/env.ts';
 import { routerRegionOf } from '../group/regions.ts';
@@ -77,7 +71,7 @@ const locatedEnvs = perEnv(() => new Map<string, RouterEnv>());
  */
 export function locatedEnv(env: RouterEnv, request: Request, isTrusted: () => boolean): RouterEnv {
   // Reading `request.cf` is slow if there is none.
-  if (!env || isSelfHosted(env) || !request.cf) return env;
+  if (!env?.routing.hasRegions(env) || !request.cf) return env;
   const origin = request.cf as Origin;
   const routerRegion = routerRegionOf(origin, request.headers.get('cf-placement'));
   const hasOwnHints = configOf(env).locationHints && !configOf(env).hasDefaultHints;

@@ -10,8 +10,6 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { isDiskFull } from '../common/cluster/disk.ts';
-import { reachesMajority } from '../common/cluster/nodes.ts';
 import { cutOffReason, deploymentHeader } from '../common/cluster/serving-check.ts';
 import { etcdVersions } from '../common/etcd/version.ts';
 import { type AlarmMember, AlarmResponseSchema, AlarmType } from '../common/gen/maintenance_pb.js';
@@ -20,8 +18,6 @@ import { etcdErrors } from '../common/protocol/errors.ts';
 import type { TenantId } from '../common/protocol/member.ts';
 import { steadyMs } from '../common/runtime/clock.ts';
 import { configOf } from '../common/settings/config.ts';
-import { hasCaughtUp } from '../control/nodes/caught-up.ts';
-import { joiningNodes } from '../control/nodes/health.ts';
 import { learnClosed } from '../control/tenants/names.ts';
 import type { Credentials } from '../group/credentials.ts';
 import { startDeadline } from '../group/deadline.ts';
@@ -32,6 +28,7 @@ import type { RouterEnv } from './env.ts';
 import { etcdHeaders, getOnly, plainText } from './etcd/headers.ts';
 import { countHealth } from './etcd/rpc-counts.ts';
 import { rawQuery } from './http/path.ts';
+import { isDiskFull, nodeReportsOf } from './node-reports.ts';
 
 export interface Probe {
   readonly request: Request;
@@ -65,7 +62,7 @@ const publicChecks: ReadonlySet<string> = new Set(['non_learner', 'disk_space', 
 
 /** etcd has no such check, so it is listed only while it fails. */
 const diskCheck: Readonly<Record<string, Check>> = {
-  disk_space: async () => (isDiskFull() ? etcdErrors.DiskFull.message : null),
+  disk_space: async ({ env }) => (isDiskFull(env) ? etcdErrors.DiskFull.message : null),
 };
 
 /**
@@ -73,14 +70,16 @@ const diskCheck: Readonly<Record<string, Check>> = {
  * it. It runs only when it is requested by name, so `/readyz` stays as in etcd.
  */
 const serving: Check = async ({ env }) => {
-  if (!(await reachesMajority(env))) return cutOffReason;
-  return isDiskFull() ? 'the disk is full' : null;
+  if ((await nodeReportsOf(env)?.reachesMajority(env)) === false) return cutOffReason;
+  return isDiskFull(env) ? 'the disk is full' : null;
 };
 
 /** It queries all tenants of this node, so it too runs only by name, or with `?include=caught_up`. */
 const caughtUpCheck: Readonly<Record<string, Check>> = {
   caught_up: async ({ env }) =>
-    (await hasCaughtUp(env)) ? null : 'some members on this node are still catching up',
+    (await nodeReportsOf(env)?.hasCaughtUp(env)) === false
+      ? 'some members on this node are still catching up'
+      : null,
 };
 
 const serializableRead: Check = async (context) => (await context.serializable()).failure;
@@ -99,7 +98,7 @@ const readyzChecks: Readonly<Record<string, Check>> = {
   linearizable_read: async (context) => (await context.linearizable()).failure,
   // As in etcd, a node that was added is ready when it votes.
   non_learner: async ({ env }) => {
-    const isLearner = (await joiningNodes(env)).has(configOf(env).node);
+    const isLearner = await nodeReportsOf(env)?.isJoining(env);
     return isLearner ? 'some tenants do not have a voting member on this node yet' : null;
   },
 };
@@ -120,7 +119,7 @@ export async function serveHealth(probe: Probe): Promise<Response> {
   const checkUninitialized = () => isUninitialized(probe);
   // Like etcd's alarm for a full database, it can be excluded from a liveness probe.
   const reason =
-    isDiskFull() && !excluded.has('NOSPACE')
+    isDiskFull(probe.env) && !excluded.has('NOSPACE')
       ? etcdErrors.DiskFull.message
       : reasonOf(
           await readHealth(probe, checkUninitialized, query.get('serializable') === 'true'),
@@ -150,7 +149,7 @@ export async function serveReadyz(probe: Probe, check: string | null): Promise<R
     response.headers.set(deploymentHeader, deploymentOf(probe.env));
     return response;
   }
-  const isListed = isDiskFull() || check === 'disk_space';
+  const isListed = isDiskFull(probe.env) || check === 'disk_space';
   const included = new URLSearchParams(rawQuery(probe.request.url)).getAll('include');
   const isIncluded = [check, ...included].includes('caught_up');
   const further = { ...(isListed && diskCheck), ...(isIncluded && caughtUpCheck) };

@@ -8,6 +8,8 @@ import { configOf } from '../common/settings/config.ts';
 export function topologyOf(env: cluster.ListEnv, tenant: TenantId): Topology {
   return {
     nodeNameOf: (slot) => cluster.nodeNameOf(env, tenant, slot),
+    nodeOf: (slot) => cluster.nodeOf(env, tenant, slot),
+    onePerNode: (slots) => cluster.onePerNode(env, tenant, slots),
     isOnThisNode: (slot) => cluster.nodeOf(env, tenant, slot) === configOf(env).node,
     isOnRemovedNode: (slot) => cluster.isOnRemovedNode(env, tenant, slot),
     isInherited: (slot) => cluster.isInherited(env, tenant, slot),

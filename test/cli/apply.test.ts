@@ -14,8 +14,8 @@ import { defineApply } from '../../cli/commands/apply/define.ts';
 import { readTenantFile } from '../../cli/commands/apply/file.ts';
 import { defineTenants } from '../../cli/commands/tenants.ts';
 import { restartSteadyClock } from '../../src/common/runtime/clock.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
+import { createRouter } from '../support/router.ts';
 import { noIdleTimeout } from '../support/stub-service.ts';
 
 const app = createRouter();

@@ -21,6 +21,7 @@ import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 
 import { backUp, keepRule } from '../../cli/commands/backup.ts';
 import { ProgressLine } from '../../cli/commands/snapshots/progress.ts';
 import { openSource } from '../../cli/commands/snapshots/source.ts';
+import { etcdFiles } from '../../cli/etcd-file/commands.ts';
 import { encodePart } from '../../src/backup/format.ts';
 import type { Tenant } from '../../src/common/protocol/responses/tenant.ts';
 import { backupKey, keyIdOfFile } from '../support/backup-keys.ts';
@@ -154,7 +155,7 @@ const [first, second] = [backupKey(1), backupKey(2)];
 const useKeys = (list: string) => vi.stubEnv('QUORATE_BACKUP_KEYS', list);
 const newestPath = () => join(root, 'acme', filesOf('acme').at(-1) as string);
 const restore = async (path: string) =>
-  buffer((await openSource(path, new ProgressLine())) as AsyncIterable<Uint8Array>);
+  buffer((await openSource(path, new ProgressLine(), etcdFiles)) as AsyncIterable<Uint8Array>);
 
 it('writes no unencrypted backup of a service that encrypts, unless the key is `none`', async () => {
   serviceKeyId = first.id;

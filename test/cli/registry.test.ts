@@ -1,4 +1,5 @@
 /** `quorate registry`, and lists with an invalid row, against the real router and registry. */
+
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -10,9 +11,9 @@ import { defineTenants } from '../../cli/commands/tenants.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { commit } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { noIdleTimeout } from '../support/stub-service.ts';
 
 const app = createRouter();

@@ -1,12 +1,13 @@
 /** `config` with `maxAge`, against the real router. */
+
 import * as v from 'valibot';
 import { beforeEach, expect, test, vi } from 'vitest';
 import { type ConnectOptions, connect } from '../../client/index.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { fakeMembers } from '../router/support/members.ts';
 import { RealLeader } from '../router/support/real-leader.ts';
 import { Group } from '../router/watch/group.ts';
+import { createRouter } from '../support/router.ts';
 import { waits } from '../support/waits.ts';
 
 const app = createRouter();

@@ -2,9 +2,10 @@
  * A client connected to the whole router and a real state machine in this process, over a
  * connection that a test can break.
  */
+
 import { type Client, type ClientEvent, type ConnectOptions, connect } from '../../client/index.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { Group } from '../router/watch/group.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 

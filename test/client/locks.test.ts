@@ -1,11 +1,12 @@
 /** Locks whose clients disconnect, lose responses, or continue in another request. */
+
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type Client, connect } from '../../client/index.ts';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { WatchSession } from '../../src/group/watch/session.ts';
 import { attachmentOf } from '../../src/node-do/watch/attachments.ts';
-import { createRouter } from '../../src/router/app.ts';
+import { createRouter } from '../support/router.ts';
 import { fakeService, fakeTime, json, pass, problem, requestContext, settled } from './fake.ts';
 import { inProcess, type TestConnection } from './in-process.ts';
 import { intercepted, losing } from './intercept.ts';

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { trimmedVariables } from '../../src/common/settings/trim-settings.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { fakeMembers, success } from '../router/support/members.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 it('removes line endings and a byte order mark, and nothing else', () => {
   const env = { A: 'a\n', B: '\uFEFFb\r\n\r\n', C: ' c ', D: '{\n}\n', E: '\n', F: 3 };

@@ -1,11 +1,12 @@
 /** GET /admin/usage returns the usage that the members have counted, by tenant and day. */
+
 import { beforeEach, expect, test } from 'vitest';
 import type { CountedDay } from '../../src/common/reports/usage.ts';
 import { dayMs } from '../../src/common/util/parse-time.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 let fleet: ManualFleet;
 const send: AdminClient = (...args) => fleet.client()(...args);

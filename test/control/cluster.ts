@@ -26,12 +26,12 @@ import { markSpread } from '../../src/control/nodes/spread.ts';
 import { tenantKey } from '../../src/control/registry.ts';
 import { readRecord } from '../../src/control/rows/records.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
 import { topologyOf } from '../../src/self-hosted/topology.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { Fleet, type FleetOptions } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
+import type { AnyEnv } from '../support/routing.ts';
 
 export const path = '/admin/tenants/acme';
 export const key = '/t/acme/v1/kv/k';
@@ -51,7 +51,7 @@ export function listOf(count: number, ring = count): NodeList {
 export class Nodes extends Fleet {
   private down: readonly number[] = [];
 
-  constructor(list = listOf(3), vars: Partial<RouterEnv> = {}, options: FleetOptions = {}) {
+  constructor(list = listOf(3), vars: Partial<AnyEnv> = {}, options: FleetOptions = {}) {
     const NODES = JSON.stringify(list);
     super(1, { MEMBERS: '', NODES, listCache: {}, NODE: '1', ...vars }, options);
     vi.spyOn(console, 'error').mockImplementation(() => {});
@@ -111,7 +111,7 @@ export class Nodes extends Fleet {
     return group;
   }
 
-  protected override envFor(caller: () => InvocationMeter | null, from = 0): RouterEnv {
+  protected override envFor(caller: () => InvocationMeter | null, from = 0): AnyEnv {
     const env = super.envFor(caller, from);
     const fetch = async (url: string, init: RequestInit = {}) => {
       if (this.down.includes(Number(new Headers(init.headers).get(nodeHeaders.node))))
@@ -120,7 +120,7 @@ export class Nodes extends Fleet {
       if (response?.status === pingStatus) response.headers.set(nodeHeaders.nodes, encodeList(env));
       return response;
     };
-    return { ...env, NETWORK: { fetch } } as RouterEnv;
+    return { ...env, NETWORK: { fetch } } as AnyEnv;
   }
 
   call(method: string, target: string, body?: unknown) {
@@ -134,7 +134,7 @@ export class Nodes extends Fleet {
     }
   }
 
-  private get env(): RouterEnv {
+  private get env(): AnyEnv {
     return this.envOf(this.group(systemTenant).instance(1));
   }
 

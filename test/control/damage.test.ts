@@ -1,10 +1,10 @@
 // @module-tag long
 /** The control plane replaces damaged members. These tests run in virtual time. */
+
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { nodeOf } from '../../src/common/cluster/node-list.ts';
 import { voterSlots } from '../../src/common/placement/location-hints.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
 import {
   busyTables,
   changeValue,
@@ -20,6 +20,7 @@ import { getOp, hashAt } from '../sim/support.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { Random } from '../support/random.ts';
 import { restoreClock } from '../support/real-clock.ts';
+import type { AnyEnv } from '../support/routing.ts';
 
 beforeEach(() => {
   beginIsolate();
@@ -27,7 +28,7 @@ beforeEach(() => {
 
 afterEach(restoreClock);
 
-function nodes(count = 3): Partial<RouterEnv> {
+function nodes(count = 3): Partial<AnyEnv> {
   const numbers = Array.from({ length: count }, (_, at) => at + 1);
   const list = {
     version: 1,
@@ -38,7 +39,7 @@ function nodes(count = 3): Partial<RouterEnv> {
   return { NODES: JSON.stringify(list), listCache: {}, NODE: '1' };
 }
 
-const create = (spec: object, vars: Partial<RouterEnv> = {}) =>
+const create = (spec: object, vars: Partial<AnyEnv> = {}) =>
   Acme.create(spec, vars, { groups: { tuning: damageTuning } });
 
 const sorted = (slots: readonly number[]) => slots.toSorted((a, b) => a - b);
@@ -260,7 +261,7 @@ describe('a damaged member', () => {
 });
 
 describe('rule 18: a wrong value in the leader', () => {
-  async function withWrongLeader(spec: object, vars: Partial<RouterEnv> = {}): Promise<Acme> {
+  async function withWrongLeader(spec: object, vars: Partial<AnyEnv> = {}): Promise<Acme> {
     const env = { ...vars, REPLACE_AFTER: '1m' };
     const acme = await Acme.create(spec, env, { groups: { tuning: snapshotTuning } });
     acme.group.hasRoom = false;

@@ -1,8 +1,9 @@
 /** With TENANT_HOST, the host name selects a tenant and cannot reach any other. */
+
 import { beforeEach, expect, test } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 let fleet: ManualFleet;

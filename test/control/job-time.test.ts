@@ -1,10 +1,11 @@
 /** Jobs that need more time than one step has. */
+
 import { expect, test, vi } from 'vitest';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { backupReconciler } from '../../src/control/backups/round.ts';
 import { stepMsMin } from '../../src/control/jobs/budget.ts';
 import { dueKey, jobIds } from '../../src/control/jobs/job.ts';
-import { rebalanceReconciler } from '../../src/control/nodes/rebalance.ts';
+import { nodeControl } from '../../src/control/nodes/control.ts';
 import { commit } from '../../src/control/registry.ts';
 import { drillReconciler } from '../../src/control/tenants/scratch.ts';
 import { remainingMs, startDeadline } from '../../src/group/deadline.ts';
@@ -12,6 +13,9 @@ import { type Deployment, minute } from '../sim/disaster.ts';
 import { captureLog, deployed } from './recovery.ts';
 
 const log = captureLog();
+
+/** Only a self-hosted server rebalances. */
+const selfHosted = { SERVING_SINCE: '1' };
 
 const envOf = (site: Deployment) => site.envOf(site.group('_system').instance(1));
 
@@ -24,9 +28,9 @@ async function schedule(site: Deployment, keys: readonly string[]) {
 }
 
 test('no step starts with less than its minimum budget after other jobs have run', async () => {
-  const site = await deployed([]);
+  const site = await deployed([], selfHosted);
   const budgets: number[] = [];
-  vi.spyOn(rebalanceReconciler, 'reconcile').mockImplementation(async ({ deadline }) => {
+  vi.spyOn(nodeControl, 'rebalance').mockImplementation(async ({ deadline }) => {
     budgets.push(remainingMs(deadline));
     await site.sleep(24_000);
     return { status: 'done' };
@@ -58,9 +62,9 @@ test('a member runs each job of a backlog once, and at most eight at a time', {
 });
 
 test('rebalancing jobs share a step, and one that is due later waits for its own', async () => {
-  const site = await deployed([]);
+  const site = await deployed([], selfHosted);
   const events: string[] = [];
-  vi.spyOn(rebalanceReconciler, 'reconcile').mockImplementation(async () => {
+  vi.spyOn(nodeControl, 'rebalance').mockImplementation(async () => {
     events.push('start');
     // The alarm starts another run after a minute.
     await site.sleep(70_000);
@@ -89,7 +93,7 @@ test('an exclusive job is not run twice at once, although its step outlasts the 
 test('rebalancing reaches the last of 3,000 tenants, and partial progress is not a failure', {
   tags: 'long',
 }, async () => {
-  const site = await deployed([]);
+  const site = await deployed([], selfHosted);
   const names = Array.from({ length: 3_000 }, (_, at) => `tenant-${at}`);
   const checked = new Set<string>();
   const slowMember = (name: string) => ({
@@ -105,15 +109,15 @@ test('rebalancing reaches the last of 3,000 tenants, and partial progress is not
     NODES: JSON.stringify({ version: 1, next: 2, ring: [{ node: 1, since: 1 }], nodes: [node] }),
     NOTES: { fetch: async () => ({ ok: true, json: async () => names.map((name) => ({ name })) }) },
   };
-  const { reconcile } = rebalanceReconciler;
-  const step = vi.spyOn(rebalanceReconciler, 'reconcile').mockImplementation((context, job) => {
+  const { rebalance } = nodeControl;
+  const step = vi.spyOn(nodeControl, 'rebalance').mockImplementation((context, job) => {
     const real = context.env.RAFT_NODE;
     const get = (name: string) =>
       name.startsWith('tenant-') ? slowMember(name) : real.get(name as never);
     // Unlike spreading, this drops the parsed configuration, which lacks the cluster.
     const variables = Object.fromEntries(Object.entries(context.env));
     const env = { ...variables, ...cluster, RAFT_NODE: { ...real, get } };
-    return reconcile({ ...context, env: env as never }, job);
+    return rebalance({ ...context, env: env as never }, job);
   });
   await schedule(site, [dueKey(Date.now(), jobIds.rebalance)]);
   await site.world.pass(minute);

@@ -2,13 +2,14 @@
  * GET /admin/tenants for operators: which tenants need attention, which are the largest, and the
  * totals.
  */
+
 import { beforeEach, expect, test } from 'vitest';
 import type { TenantUsage } from '../../src/common/reports/usage.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { readMetrics, sampleValue } from '../support/prometheus.ts';
+import { createRouter } from '../support/router.ts';
 
 let fleet: ManualFleet;
 const send: AdminClient = (...args) => fleet.client()(...args);

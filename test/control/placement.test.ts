@@ -6,7 +6,7 @@ import {
   slotOfJoined,
 } from '../../src/common/cluster/node-list.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import { desiredVoters, type Health } from '../../src/control/placement.ts';
+import { desiredVoters, type Health } from '../../src/control/nodes/voters.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { routing } from '../support/routing.ts';
 import { listOf } from './cluster.ts';

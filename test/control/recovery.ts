@@ -1,8 +1,9 @@
 /** Shorthands for the tests that lose a deployment and restore it. Each tenant has one key, `a`. */
+
 import { afterEach, beforeEach, vi } from 'vitest';
-import type { RouterEnv } from '../../src/router/env.ts';
 import { Bucket, Deployment } from '../sim/disaster.ts';
 import { restoreClock } from '../support/real-clock.ts';
+import type { AnyEnv } from '../support/routing.ts';
 
 export const open = { OPEN_TENANTS: 'true' };
 
@@ -21,7 +22,7 @@ export function captureLog(): string[] {
   return log;
 }
 
-export async function deployed(names: readonly string[], vars: Partial<RouterEnv> = {}) {
+export async function deployed(names: readonly string[], vars: Partial<AnyEnv> = {}) {
   const site = new Deployment(new Bucket(), vars);
   for (const name of names) await create(site, name);
   return site;
@@ -34,7 +35,7 @@ export async function create(site: Deployment, name: string, value = name, setti
 
 export const put = (site: Deployment, name: string, value: string) =>
   site.must('PUT', `/t/${name}/v1/kv/a`, value);
-export const after = (lost: Deployment, vars: Partial<RouterEnv> = {}) =>
+export const after = (lost: Deployment, vars: Partial<AnyEnv> = {}) =>
   new Deployment(lost.bucket, vars, lost);
 
 /** Returns the value of the tenant's key, or the HTTP status if the read fails. */

@@ -3,13 +3,14 @@
  * If the router crashes during a restore or a clone, the result is either a complete tenant or
  * nothing.
  */
+
 import { beforeEach, expect, test } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { type AdminClient, ManualFleet } from '../sim/manual-fleet.ts';
 import { crashStep, firstCrash } from '../support/crash-points.ts';
 import { dyingAfter } from '../support/crashing-env.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 let fleet: ManualFleet;
 const send: AdminClient = (...args) => fleet.client()(...args);

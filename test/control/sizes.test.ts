@@ -5,8 +5,8 @@ import { adoptList, type NodeList } from '../../src/common/cluster/node-list.ts'
 import type { MemberStatus, TenantId } from '../../src/common/protocol/member.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { readSizes } from '../../src/control/nodes/sizes.ts';
-import { desiredVoters } from '../../src/control/placement.ts';
-import { wantedVoters } from '../../src/control/rows/wanted-voters.ts';
+import { desiredVoters } from '../../src/control/nodes/voters.ts';
+import { wantedVoters } from '../../src/control/nodes/wanted-voters.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { groupSize } from '../../src/group/env.ts';

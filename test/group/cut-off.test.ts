@@ -1,10 +1,11 @@
 /** A request at a node that may be cut off from the others. */
+
 import { beforeEach, expect, test, vi } from 'vitest';
 import { pingStatus } from '../../src/common/cluster/nodes.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { fakeMembers, success, useColdIsolate } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const nodes = ['a', 'b', 'c'].map((name, at) => ({ number: at + 1, name, url: `http://${name}` }));

@@ -2,6 +2,7 @@
  * Requests go directly to the leader that replied last. Whatever else happens, no write is sent
  * twice.
  */
+
 import { create, type DescMessage, toBinary } from '@bufbuild/protobuf';
 import { expect, test, vi } from 'vitest';
 import { BatchRequestSchema } from '../../src/common/gen/batch_pb.js';
@@ -11,7 +12,6 @@ import {
   RangeResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
 import { protobufType } from '../../src/common/protocol/encoding/frames.ts';
-import { createRouter } from '../../src/router/app.ts';
 import {
   type FakeMembers,
   failure,
@@ -24,6 +24,7 @@ import {
   useColdIsolate,
 } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 useColdIsolate();

@@ -1,7 +1,7 @@
 /** The slot at which a request starts after earlier requests have failed. */
+
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import {
   delay,
   type FakeMembers,
@@ -16,6 +16,7 @@ import {
   useColdIsolate,
 } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 

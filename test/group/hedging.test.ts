@@ -1,10 +1,10 @@
 /**
  * Hedging while a member is unresponsive: which requests are served, when, and with how many calls.
  */
+
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
-import { createRouter } from '../../src/router/app.ts';
 import {
   calledSlots,
   delay,
@@ -21,6 +21,7 @@ import {
   useIsolateWithLeader,
 } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { waits } from '../support/waits.ts';
 
 const app = createRouter();

@@ -1,7 +1,7 @@
 /** Leader discovery: which member serves a request, and above all which writes are never resent. */
+
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import {
   calledSlots,
   type FakeMembers,
@@ -15,6 +15,7 @@ import {
   success,
 } from '../router/support/members.ts';
 import { beginIsolate, cacheLeaderHint, hintFor } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const get = '{"key":"YQ=="}';

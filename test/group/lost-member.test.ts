@@ -8,7 +8,6 @@ import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { openMemberSocket } from '../../src/group/watch/member-socket.ts';
-import { createRouter } from '../../src/router/app.ts';
 import {
   calledSlots,
   delay,
@@ -27,6 +26,7 @@ import {
   useColdIsolate,
 } from '../router/support/members.ts';
 import { beginIsolate, cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const put = '{"key":"YQ==","value":"MQ=="}';

@@ -1,7 +1,6 @@
 /** A wrong setup is told apart from an outage. test/e2e/worker/wrong-setup.test.ts has the real mistakes. */
 
 import { expect, test, vi } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import {
   delay,
   fakeMembers,
@@ -11,6 +10,7 @@ import {
   success,
   useColdIsolate,
 } from '../router/support/members.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 useColdIsolate();

@@ -1,8 +1,8 @@
 /** The group has moved away from slots 1 to 3, which are unreachable. Slots 4 and 5 redirect to it. */
+
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
 import { parseMemberName } from '../../src/common/protocol/member.ts';
-import { createRouter } from '../../src/router/app.ts';
 import {
   calledSlots,
   fakeMembers,
@@ -13,6 +13,7 @@ import {
   useColdIsolate,
 } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const members = [6, 7, 8];

@@ -1,10 +1,10 @@
 /** Which member serves a read, for routers in different regions. The members are scripted. */
+
 import { describe, expect, test, vi } from 'vitest';
 import { Redirect_Reason } from '../../src/common/gen/member_pb.js';
 import { unknownPathResponse } from '../../src/common/protocol/encoding/short-messages.ts';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { avoidMember, watchSlot } from '../../src/group/nearest.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import {
   failure,
@@ -16,6 +16,7 @@ import {
   success,
   useColdIsolate,
 } from '../router/support/members.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 useColdIsolate();

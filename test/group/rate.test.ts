@@ -2,8 +2,8 @@
  * After a member has returned RateLimited, the router rejects the tenant's requests itself until
  * the retry time.
  */
+
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import {
   type FakeMembers,
   fakeMembers,
@@ -11,6 +11,7 @@ import {
   success,
   useColdIsolate,
 } from '../router/support/members.ts';
+import { createRouter } from '../support/router.ts';
 
 useColdIsolate();
 

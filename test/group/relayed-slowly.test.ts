@@ -2,7 +2,6 @@
 
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import {
   fakeMembers,
   lost,
@@ -12,6 +11,7 @@ import {
   useColdIsolate,
 } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 useColdIsolate();

@@ -2,9 +2,9 @@
  * A write whose deadline is too short for a busy leader does not make other requests suspect that
  * leader.
  */
+
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import {
   failure,
   fakeMembers,
@@ -12,6 +12,7 @@ import {
   success,
   useIsolateWithLeader,
 } from '../router/support/members.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const realSetImmediate = setImmediate;

@@ -2,9 +2,9 @@
  * Reads from an isolate without a leader hint, while slot 1 is unresponsive and the group has left
  * slot 2.
  */
+
 import { expect, test, vi } from 'vitest';
 import { Redirect_Reason as Reason } from '../../src/common/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import {
   fakeMembers,
   hang,
@@ -13,6 +13,7 @@ import {
   success,
   useColdIsolate,
 } from '../router/support/members.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 useColdIsolate();

@@ -1,11 +1,12 @@
 /** Who may use a deployment, and which endpoints are public. */
+
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { worker } from '../../src/common/runtime/own-export.ts';
 import { fetchHandlerAt } from '../../src/entrypoints/fetch.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { isDeploymentSecret } from '../../src/router/auth/gate.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { fakeMembers, success } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';
 

@@ -2,14 +2,15 @@
  * API tokens in the router: a token gives access to its own tenant, and to no route of another
  * tenant.
  */
+
 import { fromBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { rpcs } from '../../src/common/etcd/rpcs.ts';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { systemTenant } from '../../src/common/protocol/member.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { routes } from '../../src/router/rest/table.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { type FakeMembers, fakeMembers } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';
 import { nameOf, sampleOf } from './support/route-samples.ts';

@@ -19,10 +19,10 @@ import {
   RangeResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { batchMax } from '../../src/router/etcd/batch.ts';
 import { countsOf } from '../../src/router/etcd/rpc-counts.ts';
 import { frames } from '../support/frames.ts';
+import { createRouter } from '../support/router.ts';
 import {
   type FakeMembers,
   failure,

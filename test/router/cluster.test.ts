@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { MemberListResponseSchema } from '../../src/common/gen/cluster_pb.js';
 import { defaultTenant } from '../../src/common/protocol/member.ts';
 import { memberStub } from '../../src/group/post.ts';
-import { createRouter } from '../../src/router/app.ts';
+import { createRouter } from '../support/router.ts';
 import { routing } from '../support/routing.ts';
 import { failure, fakeMembers, isolateWithLeader, respondWith } from './support/members.ts';
 

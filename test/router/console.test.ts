@@ -1,7 +1,8 @@
 /** Where and to whom the console is served, and its content security policy. */
+
 import { describe, expect, it } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
+import { createRouter } from '../support/router.ts';
 
 const html = 'text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8';
 

@@ -1,7 +1,8 @@
 /** CORS on /v1: no other origin is allowed unless the deployment lists it. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { fakeMembers } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';
 

@@ -1,7 +1,8 @@
 /** Requests for keys take the same way into the router as all others. */
+
 import { SmartRouter } from 'hono/router/smart-router';
 import { afterEach, expect, it, vi } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
+import { createRouter } from '../support/router.ts';
 import { Group } from './watch/group.ts';
 
 afterEach(() => void vi.restoreAllMocks());

@@ -2,11 +2,12 @@
  * Fuzzes leases, locks, elections and watches. Every request gets a prompt, well-formed response,
  * which is 500 only if etcd has no other code for the error.
  */
+
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { rpcs } from '../../src/common/etcd/rpcs.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { grant, set } from '../kv/support.ts';
+import { createRouter } from '../support/router.ts';
 import { scaled } from '../support/settings.ts';
 import { garbageOf } from './support/garbage.ts';
 import { Group } from './watch/group.ts';

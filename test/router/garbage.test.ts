@@ -2,16 +2,17 @@
  * Fuzzes the key-value API. Every request gets a well-formed response with a status below 500, and
  * members receive only messages that they can decode.
  */
+
 import { toBinary } from '@bufbuild/protobuf';
 import * as fc from 'fast-check';
 import { beforeEach, expect, test } from 'vitest';
 import { PutRequestSchema, RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import { BadMessage } from '../../src/router/etcd/bad-message.ts';
 import { decodeBase64 } from '../../src/router/etcd/base64.ts';
 import { readMessage } from '../../src/router/etcd/json-message.ts';
 import { percentDecode } from '../../src/router/http/query.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { scaled } from '../support/settings.ts';
 import { garbageOf } from './support/garbage.ts';
 import { fakeMembers } from './support/members.ts';

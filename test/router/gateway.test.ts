@@ -2,8 +2,9 @@
  * The JSON gateway: the input formats that etcd was recorded to accept or reject, and the wire
  * format of responses. The conformance suite replays the recordings themselves.
  */
+
 import { beforeEach, describe, expect, test } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
+import { createRouter } from '../support/router.ts';
 import { failure, fakeMembers, isolateWithLeader, success } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';
 

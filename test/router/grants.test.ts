@@ -1,15 +1,16 @@
 /** An application's grant holds on every route, socket and ticket, whatever credentials the caller presents. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
 import { rpcs } from '../../src/common/etcd/rpcs.ts';
 import { encodeCalls } from '../../src/common/protocol/encoding/batch-messages.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { narrowGrant } from '../../src/router/auth/grant.ts';
 import type { Grant } from '../../src/router/env.ts';
 import { routes } from '../../src/router/rest/table.ts';
 import { captureLog, deployed, put } from '../control/recovery.ts';
 import { acceptSockets } from '../sim/client-socket.ts';
 import { Connection, connectionKinds } from '../sim/connections.ts';
+import { createRouter } from '../support/router.ts';
 import { nameOf, sampleOf, setup } from './support/route-samples.ts';
 
 captureLog();

@@ -1,10 +1,11 @@
 /** /health and /readyz report alarms as etcd 3.5 does. */
+
 import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { AlarmResponseSchema, AlarmType } from '../../src/common/gen/maintenance_pb.js';
 import { parseMemberName } from '../../src/common/protocol/member.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { fakeMembers, respondWith, success } from './support/members.ts';
 
 const app = createRouter();

@@ -7,8 +7,8 @@ import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { Redirect_Reason } from '../../src/common/gen/member_pb.js';
 import { unresponsiveAfterMs } from '../../src/group/group.ts';
 import { signToken } from '../../src/kv/state/auth/tokens.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import {
   calledSlots,
   type FakeMembers,

@@ -2,14 +2,15 @@
  * JWTs from the platform's identity provider: who is authorized for what, and how the audit log
  * names them.
  */
+
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type CryptoKey, exportJWK, generateKeyPair, type JWTPayload, SignJWT } from 'jose';
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { TokenScope } from '../../src/common/gen/tenant_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const issuer = 'https://login.example';

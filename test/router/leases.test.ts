@@ -1,9 +1,10 @@
 /** etcd's Lease API in the gateway: valid and invalid input, and keep-alive responses. */
+
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { frame, protobufType } from '../../src/common/protocol/encoding/frames.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { frames } from '../support/frames.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { type FakeMembers, failure, fakeMembers } from './support/members.ts';
 import { RealLeader, useFrozenClock } from './support/real-leader.ts';
 

@@ -6,12 +6,12 @@ import { Share } from '../../src/common/memory/share.ts';
 import { memberPathOf } from '../../src/common/protocol/encoding/short-messages.ts';
 import { memberPaths, parseMemberName } from '../../src/common/protocol/member.ts';
 import { serveClientCall } from '../../src/node-do/service/call-memory.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { Cluster, Instance } from '../sim/cluster.ts';
 import { get, hashAt, put, putOp, sendUntilServed, startCluster } from '../sim/support.ts';
 import { runOnClockOf } from '../sim/virtual-clock.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { routing } from '../support/routing.ts';
 
 const app = createRouter();

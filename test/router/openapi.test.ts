@@ -1,8 +1,8 @@
 /** The OpenAPI document matches the service. */
+
 import * as v from 'valibot';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { adminRoutes } from '../../src/router/admin/table.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { OpenApi } from '../../src/router/openapi/document.ts';
 import { operations } from '../../src/router/openapi/operations.ts';
@@ -10,6 +10,7 @@ import { routes } from '../../src/router/rest/table.ts';
 import { createRouteFinder } from '../../src/router/routing/find.ts';
 import { inProcess } from '../client/in-process.ts';
 import { simulated } from '../client/simulated.ts';
+import { createRouter } from '../support/router.ts';
 import { nameOf, sampleOf, setup } from './support/route-samples.ts';
 import { responseErrors } from './support/schema-errors.ts';
 import { Group } from './watch/group.ts';

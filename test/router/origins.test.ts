@@ -1,14 +1,15 @@
 /** A page of another origin gets no access that a browser has without a token. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
 import {
   certificateHeader,
   certificateHeaderValue,
 } from '../../src/common/auth/client-certificate.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { narrowGrant } from '../../src/router/auth/grant.ts';
 import type { RouterOptions } from '../../src/router/env.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const origin = 'https://other.example';

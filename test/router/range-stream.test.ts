@@ -1,4 +1,5 @@
 /** RangeStream: the merged messages equal the Range response for the same request. */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
 import {
@@ -13,9 +14,9 @@ import {
 import { protobufType } from '../../src/common/protocol/encoding/frames.ts';
 import { joinBytes } from '../../src/common/util/bytes.ts';
 import { drain } from '../../src/kv/reads/range.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { bytes, compact, del, Machine, type RangeInit, set, zero } from '../kv/support.ts';
 import { frames } from '../support/frames.ts';
+import { createRouter } from '../support/router.ts';
 import {
   type FakeMembers,
   failure,

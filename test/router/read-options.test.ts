@@ -1,10 +1,11 @@
 /** Read options: how they are parsed, passed to the member, and reported in the response. */
+
 import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Redirect_Reason, type Server } from '../../src/common/gen/member_pb.js';
 import { RangeResponseSchema } from '../../src/common/gen/rpc_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate, cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import {
   calledSlots,
   failure,

@@ -1,11 +1,12 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** The /v1 API, against a real single-member group. */
+
 import { fromBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import { parseJson } from '../../src/router/routing/body.ts';
+import { createRouter } from '../support/router.ts';
 import { type FakeMembers, fakeMembers, isolateWithLeader } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';
 

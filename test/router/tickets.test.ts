@@ -1,7 +1,8 @@
 /** A ticket is valid once, for one tenant and one scope, for at most a minute. */
+
 import { beforeEach, expect, test, vi } from 'vitest';
-import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import { type FakeMembers, failure, fakeMembers, lost } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';
 

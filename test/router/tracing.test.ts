@@ -1,8 +1,9 @@
 /** Request tracing and the slow request log, both of which are off by default. */
+
 import { afterEach, expect, test, vi } from 'vitest';
 import { platform } from '../../src/common/tracing/spans.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
+import { createRouter } from '../support/router.ts';
 import { failure, fakeMembers, success, useIsolateWithLeader } from './support/members.ts';
 
 const app = createRouter();

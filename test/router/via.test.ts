@@ -1,8 +1,9 @@
 /** Follower reads on /v1 and /v3, and the header that names the member that served them. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
 import { Redirect_Reason } from '../../src/common/gen/member_pb.js';
-import { createRouter } from '../../src/router/app.ts';
 import { beginIsolate, cacheLeaderHint } from '../support/isolate.ts';
+import { createRouter } from '../support/router.ts';
 import {
   calledSlots,
   type FakeMembers,

@@ -1,13 +1,14 @@
 // @module-tag long
 /** Which requests of real clients an overloaded node serves first. */
+
 import { expect, it, vi } from 'vitest';
 import { connect } from '../../client/index.ts';
 import { sleep } from '../../src/common/runtime/clock.ts';
-import { createRouter } from '../../src/router/app.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { gate } from '../../src/self-hosted/routing/admission/gate.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { releasedClient } from '../support/released-client.ts';
+import { createRouter } from '../support/router.ts';
 
 function start() {
   const vars = { MEMBERS: '1', OPEN_DEFAULT: 'true', SERVING_SINCE: '1' } as Partial<RouterEnv>;

@@ -1,9 +1,10 @@
 /**
  * scripts/examples/service.ts: an example uses a running Quorate, and rejects any other server at that URL.
  */
+
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { exampleService } from '../../scripts/examples/service.ts';
-import { createRouter } from '../../src/router/app.ts';
+import { createRouter } from '../support/router.ts';
 
 // The address is not local, so the example does not start a server there.
 const url = 'http://kv.test:2379';

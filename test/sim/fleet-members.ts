@@ -7,8 +7,8 @@ import { type ControlContext, commit, readRow } from '../../src/control/registry
 import type { Tenant } from '../../src/control/rows/record.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
 import { beginIsolate } from '../support/isolate.ts';
+import type { AnyEnv } from '../support/routing.ts';
 import type { Cluster } from './cluster.ts';
 import { Fleet, type FleetOptions, type JsonResponse } from './fleet.ts';
 
@@ -26,7 +26,7 @@ export class Acme {
   private writes = 0;
 
   /** The registry has one member, which makes a run much cheaper. */
-  constructor(vars: Partial<RouterEnv> = {}, options: FleetOptions = {}) {
+  constructor(vars: Partial<AnyEnv> = {}, options: FleetOptions = {}) {
     vi.spyOn(console, 'error').mockImplementation(() => {});
     vi.spyOn(console, 'warn').mockImplementation(() => {});
     this.fleet = new Fleet(1, { MEMBERS: '1', ...vars }, options);
@@ -36,7 +36,7 @@ export class Acme {
 
   static async create(
     spec: object = { regions: europe },
-    vars: Partial<RouterEnv> = {},
+    vars: Partial<AnyEnv> = {},
     options: FleetOptions = {},
   ) {
     const acme = new Acme(vars, options);

@@ -2,6 +2,7 @@
  * A fleet in which the test runs the jobs and sends the reports itself, and can see and intercept every call
  * from the router to a member. Calls take no time, and the registry has one member, which makes it cheaper.
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import * as v from 'valibot';
 import { onTestFinished, vi } from 'vitest';
@@ -19,12 +20,12 @@ import {
 } from '../../src/common/protocol/member.ts';
 import { runDueJobs } from '../../src/control/runner.ts';
 import { adminRoutes } from '../../src/router/admin/table.ts';
-import { createRouter } from '../../src/router/app.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
 import { type FakeMembers, fakeMembers } from '../router/support/members.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';
 import { restoreClock } from '../support/real-clock.ts';
+import { createRouter } from '../support/router.ts';
+import type { AnyEnv } from '../support/routing.ts';
 import { Fleet, type FleetOptions, type JsonResponse } from './fleet.ts';
 
 const app = createRouter();
@@ -46,7 +47,7 @@ export class ManualFleet extends Fleet {
   readonly wiped = new Set<string>();
   private readonly isRealTime: boolean;
 
-  constructor(vars: Partial<RouterEnv> = {}, { groups, isRealTime = false }: FleetOptions = {}) {
+  constructor(vars: Partial<AnyEnv> = {}, { groups, isRealTime = false }: FleetOptions = {}) {
     const seed = (latest?.world.seed ?? 0) + 1;
     super(seed, {}, { groups: { latencyMs: () => 0, doChores: undefined, ...groups }, isRealTime });
     this.isRealTime = isRealTime;
@@ -94,12 +95,12 @@ export class ManualFleet extends Fleet {
     this.world.now += ms;
   }
 
-  runJobs(env: RouterEnv = this.fake.env): Promise<void> {
+  runJobs(env: AnyEnv = this.fake.env): Promise<void> {
     return this.run(runDueJobs(env, new Map()));
   }
 
   /** Sends requests as the operator, and checks each response against the table of routes. */
-  client(env: RouterEnv = this.fake.env): AdminClient {
+  client(env: AnyEnv = this.fake.env): AdminClient {
     const sendRequest: AdminClient = async (method, path, body, headers) => {
       const init = {
         method,

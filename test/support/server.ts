@@ -8,7 +8,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { backupSettings } from '../../cli/backup-settings.ts';
+import { backupSettings } from '../../cli/serving/backup-settings.ts';
 import type { NodeSettings, WorkerCode } from '../../cli/serving/workerd-config.ts';
 import {
   type Service,

@@ -1,4 +1,5 @@
 /** `quorate import` and `quorate export`, against the router and a real group. */
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,8 +9,8 @@ import { type ExportFlags, exportKeys } from '../../cli/commands/transfer/export
 import { type ImportFlags, importKeys } from '../../cli/commands/transfer/import.ts';
 import { type Client, connect } from '../../client/index.ts';
 import { callsTo } from '../../client/options.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
+import { createRouter } from '../support/router.ts';
 
 const app = createRouter();
 const directory = mkdtempSync(join(tmpdir(), 'quorate-transfer-'));

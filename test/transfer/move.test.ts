@@ -1,4 +1,5 @@
 /** A move from Workers KV: the binding's fallback and `quorate move-kv`, against the router and a real group. */
+
 import { text } from 'node:stream/consumers';
 import { fromBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
@@ -14,13 +15,13 @@ import { memberPaths } from '../../src/common/protocol/member.ts';
 import { sleep } from '../../src/common/runtime/clock.ts';
 import { withConfig } from '../../src/common/settings/config.ts';
 import { innermost } from '../../src/kv/commands/table.ts';
-import { createRouter } from '../../src/router/app.ts';
 import { problem } from '../../src/router/routing/problems.ts';
 import { Export } from '../../src/transfer/export.ts';
 import { checkMove, movingNamespace } from '../../src/transfer/move/fallback.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { Random } from '../support/random.ts';
+import { createRouter } from '../support/router.ts';
 import { seedsFor } from '../support/seed.ts';
 
 interface Value {

@@ -1,10 +1,11 @@
 /** The metadata, deadline and cancellation state of a gRPC call. */
+
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
 import { withoutBearer } from '../../../src/common/auth/bearer.ts';
-import { bracketed } from '../../serving/workerd-config.ts';
+import { bracketed } from '../../serving/host.ts';
 import { certifiedUserOf } from './client-identity.ts';
 
 export interface CallContext {

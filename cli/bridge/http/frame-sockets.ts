@@ -1,4 +1,5 @@
 /** The relay's end of the sockets that carry small requests to the node's own router. */
+
 import { connect } from 'node:net';
 import { WebSocket } from 'ws';
 import {
@@ -9,9 +10,12 @@ import {
   type ToRelay,
   type ToRouter,
 } from '../../../src/common/protocol/encoding/relay-frames.ts';
-import { sendToWorker } from '../../serving/disk-space.ts';
-import { admittedBy, type OpenFiles } from '../../serving/open-files.ts';
-import type { FrameDoor } from '../../serving/workerd-process.ts';
+import {
+  admittedBy,
+  type FileLimit,
+  type FrameDoor,
+  sendToWorker,
+} from '../common/local-server.ts';
 import { Backlog, type Entry } from './backlog.ts';
 import { refusalOf } from './full-node.ts';
 import type { SmallRequest } from './small-request.ts';
@@ -33,13 +37,13 @@ export class FrameSockets {
   readonly door: FrameDoor;
   /** These are called when workerd begins to stop. */
   readonly onStop = new Set<() => void>();
-  private readonly files: OpenFiles;
+  private readonly files: FileLimit;
   private readonly backlog = new Backlog(
     (report) => void sendToWorker(this.door.path, backlogPath, report),
   );
   private current: FrameSocket | null = null;
 
-  constructor(door: FrameDoor, files: OpenFiles) {
+  constructor(door: FrameDoor, files: FileLimit) {
     this.door = door;
     this.files = files;
     door.stopping.addEventListener('abort', () => {
@@ -93,7 +97,7 @@ class FrameSocket {
   private lastId = 0;
   private hasOpened = false;
 
-  constructor(path: string, files: OpenFiles) {
+  constructor(path: string, files: FileLimit) {
     this.socket = new WebSocket(`ws://127.0.0.1${framesPath}`, {
       createConnection: admittedBy(files, 'vital', () => connect(path)) as never,
       maxPayload: 0,

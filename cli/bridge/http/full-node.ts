@@ -1,10 +1,11 @@
 /** Decides which HTTP requests a node still serves when it is short of open files, and builds the refusal. */
+
 import type { IncomingHttpHeaders } from 'node:http';
 import { Readable } from 'node:stream';
 import { preferenceIn } from '../../../src/common/protocol/encoding/prefer.ts';
 import { etcdErrors } from '../../../src/common/protocol/errors.ts';
 import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
-import type { FileUse } from '../../serving/open-files.ts';
+import type { FileUse } from '../common/local-server.ts';
 
 /** These check health, or renew or release a lease or a lock. */
 const vitalRequests = [

@@ -2,6 +2,7 @@
  * Relays HTTP to the service, so that one port serves both gRPC and HTTP. HTTP/1.1 is relayed byte
  * for byte unless it is framed (framed-relay.ts), and HTTP/2 request by request, because workerd does not support it.
  */
+
 import { writeSync } from 'node:fs';
 import {
   Agent,
@@ -15,8 +16,8 @@ import type { NetConnectOpts, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
 import { hostOf } from '../../serving/host.ts';
-import { admittedBy, type FileUse, unlimitedFiles } from '../../serving/open-files.ts';
 import { type Connection, connectionOf } from '../common/call-context.ts';
+import { admittedBy, type FileUse, unlimitedFiles } from '../common/local-server.ts';
 import type { SessionHandlers } from '../grpc/sessions.ts';
 import type { Target } from '../upstream/types.ts';
 import { closeGracefully, ServiceSocket } from './early-response.ts';

@@ -4,6 +4,7 @@
  * it sends nothing, has a bad certificate or exceeds the limit. Nothing that a refused client sends
  * is read as a call.
  */
+
 import { constants } from 'node:crypto';
 import { lookup } from 'node:dns/promises';
 import {
@@ -19,10 +20,10 @@ import {
   trustIntermediates,
   withSubject,
 } from '../../serving/client-certificates.ts';
-import { type OpenFiles, unlimitedFiles } from '../../serving/open-files.ts';
 import { renewOnConnection } from '../../serving/renewal.ts';
 import { nodeTlsOptions, type TlsPolicy } from '../../serving/tls-policy.ts';
 import { type CertificateUse, identifyClient } from '../common/client-identity.ts';
+import { type FileLimit, unlimitedFiles } from '../common/local-server.ts';
 import type { RefusalReason } from '../metrics.ts';
 import { CannotListen, splitAddress } from './address.ts';
 import { preface } from './authority.ts';
@@ -64,7 +65,7 @@ export class Connections {
   private readonly tls: Tls | null;
   private readonly max: number;
   private readonly handshakes: Handshakes;
-  private readonly files: OpenFiles;
+  private readonly files: FileLimit;
   /** The results of `files.addClient`, by TCP socket. */
   private readonly admissions = new WeakMap<Socket, () => void>();
   private readonly servers: Server[] = [];

@@ -1,10 +1,11 @@
 /** One target URL: the connections to it, and its health. Logs each change of health once. */
+
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Agent } from 'undici';
 import { type ClientOptions, WebSocket } from 'ws';
 import { deploymentHeader } from '../../../src/common/cluster/serving-check.ts';
-import { admittedBy, type FileUse, unlimitedFiles } from '../../serving/open-files.ts';
+import { admittedBy, type FileUse, unlimitedFiles } from '../common/local-server.ts';
 import { failureOf } from '../common/status.ts';
 import { Abandoned, connectTimeoutMs, createAgent } from './agent.ts';
 import { problemOf, problemOfCheck, type TargetProblem, unresponsive } from './problems.ts';

@@ -1,8 +1,8 @@
 /** The settings of the target service, and the interface for unary calls to it. */
+
 import type { SecureContext } from 'node:tls';
-import type { OpenFiles } from '../../serving/open-files.ts';
-import type { FrameDoor } from '../../serving/workerd-process.ts';
 import type { CallContext } from '../common/call-context.ts';
+import type { FileLimit, FrameDoor } from '../common/local-server.ts';
 
 export interface Target {
   /** The URL of the service, without a path. */
@@ -16,7 +16,7 @@ export interface Target {
   /** Whether the service was started together with the bridge. */
   readonly isOwn?: boolean;
   /** Admits connections to such a service. */
-  readonly files?: OpenFiles;
+  readonly files?: FileLimit;
   readonly frameDoor?: () => FrameDoor | null;
   /** Null selects the default tenant. */
   readonly tenant: string | null;

@@ -1,25 +1,22 @@
 /** `quorate restore`: creates a tenant from a snapshot of Quorate or of etcd. */
+
 import { ReadableStream } from 'node:stream/web';
 import type { Command } from 'commander';
 import { QuorateError } from '../../../client/index.ts';
-import { bcryptCostMax, isVerifiableBcrypt } from '../../../src/common/auth/bcrypt.ts';
-import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
-import { configOf } from '../../../src/common/settings/config.ts';
-import { EtcdSnapshot } from '../../etcd-file/read.ts';
-import { quorateFileOf } from '../../etcd-file/to-quorate.ts';
 import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import { type Connection, selectedTenant } from '../connection.ts';
 import { integer, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';
-import { inOneLine, print, table } from '../output.ts';
+import { print, table } from '../output.ts';
 import { type Json, requestJson } from '../requests.ts';
 import { reportRestored, warnOfHistory, warnOfTokens } from '../restore-all.ts';
 import { defineAction } from '../run.ts';
 import { noTimeout, warnOfTimeout } from '../snapshot.ts';
-import { ProgressLine, sizeOf } from './progress.ts';
+import type { EtcdFiles } from './etcd-files.ts';
+import { ProgressLine } from './progress.ts';
 import { openSource } from './source.ts';
 
-export function defineRestore(program: Command): void {
+export function defineRestore(program: Command, etcd: EtcdFiles): void {
   defineAction(
     program
       .command('restore <file>')
@@ -35,7 +32,7 @@ export function defineRestore(program: Command): void {
         integer,
       ),
     'quorate restore acme.snapshot --tenant copy',
-    restore,
+    (connection: Connection, file: string, flags: Flags) => restore(connection, file, flags, etcd),
   );
 }
 
@@ -45,7 +42,12 @@ interface Flags {
   readonly replace?: true;
 }
 
-async function restore(connection: Connection, file: string, flags: Flags): Promise<number> {
+async function restore(
+  connection: Connection,
+  file: string,
+  flags: Flags,
+  etcd: EtcdFiles,
+): Promise<number> {
   const { at, bumpRevision = 0, replace } = flags;
   if (at !== undefined && bumpRevision > 0)
     throw new Error('--at needs the history, which --bump-revision discards; use only one of them');
@@ -65,12 +67,13 @@ async function restore(connection: Connection, file: string, flags: Flags): Prom
   let restored: Json;
   let isLossy = false;
   try {
-    const source = await openSource(file, progress);
-    isLossy = source instanceof EtcdSnapshot && losesData(source);
-    restored =
-      source instanceof EtcdSnapshot
-        ? await uploadEtcd(connection, path, source, progress, at).finally(() => source.close())
-        : await upload(connection, path, source);
+    const source = await openSource(file, progress, etcd);
+    if ('prepare' in source) {
+      isLossy = source.losesData;
+      restored = await Promise.try(() => upload(connection, path, source.prepare(at))).finally(() =>
+        source.close(),
+      );
+    } else restored = await upload(connection, path, source);
   } finally {
     progress.clear();
   }
@@ -78,61 +81,6 @@ async function restore(connection: Connection, file: string, flags: Flags): Prom
   print(connection.isJson, restored, table([restored], ['group', 'revision', 'voters', 'detail']));
   if (isLossy) console.error('The tenant is restored, but lacks what the warnings above describe.');
   return reportRestored(restored, selectedTenant(connection) ?? 'NAME') || (isLossy ? 4 : 0);
-}
-
-async function uploadEtcd(
-  connection: Connection,
-  path: string,
-  snapshot: EtcdSnapshot,
-  progress: ProgressLine,
-  at: string | undefined,
-): Promise<Json> {
-  progress.clear();
-  if (at !== undefined) checkRevision(at, snapshot);
-  const { revision, historyBytes, leases, users, roles } = snapshot;
-  console.error(
-    `etcd snapshot at revision ${revision}: ${sizeOf(historyBytes)} of keys and history; leases: ${leases.length}, users: ${users.length}, roles: ${roles.length}`,
-  );
-  for (const warning of warningsOf(snapshot)) warn(warning);
-  async function* content() {
-    yield* quorateFileOf(snapshot, ({ doneBytes, totalBytes }) =>
-      progress.show('Uploading', doneBytes, totalBytes),
-    );
-    progress.announce('Uploaded; waiting for the members to copy the data');
-  }
-  return upload(connection, path, content());
-}
-
-/** A revert that cannot succeed has to fail before the tenant is created. */
-function checkRevision(at: string, { compactRevision, revision }: EtcdSnapshot): void {
-  const oldest = Math.max(1, compactRevision);
-  if (/^\s*\d+\s*$/.test(at) && Number(at) >= oldest && Number(at) <= revision) return;
-  throw new Error(
-    `--at must be a revision from ${oldest} to ${revision}, because that is the history in this etcd snapshot, and etcd records no timestamps`,
-  );
-}
-
-const lockedOutUsers = ({ users }: EtcdSnapshot) =>
-  users.filter(({ passwordHash }) => passwordHash !== '' && !isVerifiableBcrypt(passwordHash));
-
-const losesData = (snapshot: EtcdSnapshot) =>
-  snapshot.hasInvalidMeta || lockedOutUsers(snapshot).length > 0;
-
-function* warningsOf(snapshot: EtcdSnapshot): Generator<string> {
-  if (!snapshot.hasChecksum)
-    yield "the file has no checksum, so damaged values cannot be detected. A db file from a data directory may also lack etcd's last writes; `etcdctl snapshot save` has them all";
-  if (snapshot.hasInvalidMeta)
-    yield "one of the file's two meta pages is damaged, so etcd's last writes may be missing";
-  if (snapshot.alarms.includes(AlarmType.CORRUPT))
-    yield "etcd had raised a CORRUPT alarm, so this member's data may differ from the others'. The alarm is not restored";
-  if (snapshot.alarms.includes(AlarmType.NOSPACE))
-    yield 'etcd had raised a NOSPACE alarm, which is not restored';
-  const { quotaBytes } = configOf();
-  if (snapshot.historyBytes > quotaBytes)
-    yield `the data exceeds the default quota of ${sizeOf(quotaBytes)}, so the tenant may refuse writes until you raise QUOTA_BYTES or compact the history`;
-  const names = lockedOutUsers(snapshot).map(({ name }) => inOneLine(name));
-  if (names.length > 0)
-    yield `these users need a new password, because their hash is missing or has a bcrypt cost above ${bcryptCostMax}: ${names.join(', ')}`;
 }
 
 async function upload(

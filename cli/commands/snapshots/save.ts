@@ -1,4 +1,5 @@
 /** `quorate snapshot`: saves a tenant as a file in Quorate's format or in etcd's. */
+
 import { createWriteStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -8,7 +9,6 @@ import { pipeline } from 'node:stream/promises';
 import { type Command, Option } from 'commander';
 import { BadSnapshot } from '../../../src/backup/format.ts';
 import { decodeText } from '../../../src/common/util/text.ts';
-import { etcdFileOf, warningsOf } from '../../etcd-file/from-quorate.ts';
 import { limitYoungGeneration } from '../../serving/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
@@ -22,11 +22,12 @@ import {
   saveSnapshot,
   warnOfTimeout,
 } from '../snapshot.ts';
+import type { EtcdFiles } from './etcd-files.ts';
 
 /** This is etcd's default. */
 const bcryptCost = 10;
 
-export function defineSnapshot(program: Command): void {
+export function defineSnapshot(program: Command, etcd: EtcdFiles): void {
   defineAction(
     program
       .command('snapshot <file>')
@@ -43,7 +44,7 @@ export function defineSnapshot(program: Command): void {
       )
       .option('--allow-incomplete', allowIncompleteHelp),
     'quorate snapshot acme.snapshot --tenant acme',
-    snapshot,
+    (connection: Connection, file: string, flags: Flags) => snapshot(connection, file, flags, etcd),
   );
 }
 
@@ -54,7 +55,12 @@ interface Flags {
   readonly allowIncomplete?: true;
 }
 
-async function snapshot(connection: Connection, file: string, flags: Flags): Promise<void> {
+async function snapshot(
+  connection: Connection,
+  file: string,
+  flags: Flags,
+  etcd: EtcdFiles,
+): Promise<void> {
   const { at, format, rootPassword } = flags;
   if (rootPassword !== undefined && format !== 'etcd')
     throw new Error('--root-password requires --format etcd');
@@ -76,7 +82,8 @@ async function snapshot(connection: Connection, file: string, flags: Flags): Pro
   limitYoungGeneration();
   // The temporary directory may be small, or in memory.
   const directory = isRegular ? dirname(file) : undefined;
-  const converted = await etcdFileOf(taken.content, { directory, rootPasswordHash })
+  const converted = await etcd
+    .convert(taken.content, { directory, rootPasswordHash })
     .catch((error: unknown) => {
       throw error instanceof BadSnapshot || error instanceof TypeError
         ? interruptedDownload(error)
@@ -85,7 +92,7 @@ async function snapshot(connection: Connection, file: string, flags: Flags): Pro
     .finally(() => taken.content.destroy());
   const content = Readable.from(converted.content(), { objectMode: false });
   await write({ ...taken, content }).finally(() => converted.close());
-  for (const warning of warningsOf(converted)) warn(warning);
+  for (const warning of converted.warnings()) warn(warning);
 }
 
 async function hashOf(given: string): Promise<string> {

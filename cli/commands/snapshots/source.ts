@@ -1,6 +1,6 @@
 /** Opens the input of `quorate restore`, and detects whether Quorate or etcd wrote it. */
-import { open, realpath, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+
+import { open, realpath, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { pipeline, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
@@ -9,14 +9,9 @@ import { compressionOf, isQuorateFile } from '../../../src/backup/format.ts';
 import { isEncrypted } from '../../../src/backup/jwe.ts';
 import { isS3 } from '../../../src/backup/s3.ts';
 import { partOf } from '../../../src/backup/saved.ts';
-import { isBoltFile } from '../../etcd-file/bolt-format.ts';
-import { openScratchFile } from '../../etcd-file/files.ts';
-import { EtcdSnapshot, type OnProgress } from '../../etcd-file/read.ts';
 import { backupKeys, hasBackupName, openBackup } from '../backup-target.ts';
-import { isDiskFault } from '../output.ts';
+import type { Chunks, EtcdFiles, EtcdSource } from './etcd-files.ts';
 import type { ProgressLine } from './progress.ts';
-
-type Chunks = AsyncIterable<Uint8Array>;
 
 /**
  * A tar archive has `ustar` at this offset. The other formats can be recognized from earlier bytes.
@@ -27,14 +22,13 @@ const tarMagic = { start: 257, end: 262 };
 export async function openSource(
   file: string,
   progress: ProgressLine,
-): Promise<EtcdSnapshot | Chunks> {
+  etcd: EtcdFiles,
+): Promise<EtcdSource | Chunks> {
   const { stream, isSeekable } = await openStream(file);
-  const onProgress: OnProgress = ({ doneBytes, totalBytes }) =>
-    progress.show('Checking the etcd snapshot', doneBytes, totalBytes);
   const given = await peek(stream);
-  if (isSeekable && isBoltFile(given.start)) {
+  if (isSeekable && etcd.recognizes(given.start)) {
     stream.destroy();
-    return EtcdSnapshot.open(file, onProgress);
+    return etcd.open(file, progress);
   }
   if (isSeekable && isEncrypted(given.start)) {
     stream.destroy();
@@ -48,9 +42,7 @@ export async function openSource(
       message: 'the file is a tar archive; extract the snapshot from it first',
       status: 400,
     });
-  if (!isBoltFile(start)) return all;
-  const copy = await spool(progress.counting('Reading the etcd snapshot', all));
-  return EtcdSnapshot.open(copy, onProgress);
+  return etcd.recognizes(start) ? etcd.open(all, progress) : all;
 }
 
 async function openStream(file: string): Promise<{ stream: Readable; isSeekable: boolean }> {
@@ -105,20 +97,5 @@ async function* gunzip(chunks: Chunks): AsyncGenerator<Uint8Array> {
     const { code, message } = error as NodeJS.ErrnoException;
     if (!code?.startsWith('Z_')) throw error;
     throw new Error(`the gzip file is truncated or corrupt (${message}); copy it again`);
-  }
-}
-
-/** Copies the stream to a temporary file, because reading an etcd snapshot requires seeking. */
-async function spool(chunks: Chunks) {
-  const copy = await openScratchFile();
-  try {
-    await writeFile(copy, chunks);
-    return copy;
-  } catch (error) {
-    await copy.close();
-    if (!isDiskFault(error)) throw error;
-    throw new Error(
-      `cannot copy the etcd snapshot to ${tmpdir()} (${(error as Error).message}); set TMPDIR to a directory with more space, or restore from an uncompressed local file`,
-    );
   }
 }

@@ -8,6 +8,10 @@
 export interface Topology {
   /** The name of the slot's node. Undefined on a standalone server, and if the slot has no node. */
   nodeNameOf(slot: number): string | undefined;
+  /** The number of the slot's node, 0 if it has none at present, or null on a standalone server. */
+  nodeOf(slot: number): number | null;
+  /** The first of these slots on each node that stays. */
+  onePerNode(slots: readonly number[]): number[];
   isOnThisNode(slot: number): boolean;
   /** Whether the slot's node has left the cluster. */
   isOnRemovedNode(slot: number): boolean;

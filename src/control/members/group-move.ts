@@ -5,12 +5,11 @@
  */
 
 import * as v from 'valibot';
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import type { Move } from '../../common/protocol/responses/tenant.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import { jobTimeMs } from '../agreed-time.ts';
-import { type ControlEnv, registryReplicas } from '../env.ts';
+import { type ControlEnv, placesByRegion, registryReplicas } from '../env.ts';
 import { dueKey, failureKey, jobIds, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { NoGroup } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
@@ -27,9 +26,10 @@ import {
 } from '../registry.ts';
 import { type Placement, placementSchema, storedMoveSchema } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import type { SizeRule } from '../rows/wanted-voters.ts';
+import { type Members, type SizeRule, voterCount } from '../rows/size.ts';
 import { nextPollMs, reachTarget, startMove } from './loop.ts';
 import { type MoveState, type MoveTarget, unique } from './plan.ts';
+import { placerOf } from './region-placer.ts';
 import { applyLeaderRegion } from './settings.ts';
 
 const moveKey = (id: string) => `moves/${id}`;
@@ -173,7 +173,19 @@ export function moveGroup(
  * managed.
  */
 export function replicasOfGroup(env: ControlEnv, id: TenantId): readonly string[] | undefined {
-  return id === systemTenant && nodeList(env) === null ? registryReplicas(env) : undefined;
+  return id === systemTenant && placesByRegion(env) ? registryReplicas(env) : undefined;
+}
+
+/** The size of a group that has no record yet. Read the move before the members, because it may end in between. */
+export async function sizeToRecord(
+  context: ControlContext,
+  id: TenantId,
+  move: GroupMove | null,
+  group: Members,
+): Promise<number> {
+  const target = move?.placement.wanted?.length ?? move?.target.size;
+  const voters = typeof target === 'number' ? target : voterCount(group);
+  return placerOf(context.env).sizeToRecord(context, id, voters);
 }
 
 async function advance(

@@ -7,21 +7,26 @@
  */
 
 import { create } from '@bufbuild/protobuf';
-import { isOnRemovedNode, nodeList, nodeOf } from '../../common/cluster/node-list.ts';
 import { ChangeMembershipSchema } from '../../common/gen/member_pb.js';
 import type { MemberStatus, TenantId } from '../../common/protocol/member.ts';
 import type { Move } from '../../common/protocol/responses/tenant.ts';
 import { dateMs, sleep } from '../../common/runtime/clock.ts';
 import { remainingMs } from '../../group/deadline.ts';
+import { isCluster, isOnRemovedNode } from '../../group/env.ts';
 import { hasLeader } from '../../group/leader.ts';
 import { memberStatus } from '../../group/status.ts';
 import { jobTimeMs } from '../agreed-time.ts';
-import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { type GroupView, leaderStatus, NoLeader, submit } from '../membership.ts';
-import { desiredLeader, isSameSlots, isWiped, slotRegions } from '../placement.ts';
+import {
+  damagedMembers,
+  desiredLeader,
+  isDamaged,
+  isSameSlots,
+  isWiped,
+  slotRegions,
+} from '../placement.ts';
 import type { ControlContext } from '../registry.ts';
-import { representsNodes } from '../rows/wanted-voters.ts';
 import { MovePace } from './pace.ts';
 import {
   isReady,
@@ -30,12 +35,11 @@ import {
   type MoveState,
   type MoveTarget,
   type MoveView,
-  planVoters,
   unique,
 } from './plan.ts';
-import { damagedMembers, isDamaged, recordDamagedCopies } from './rebuild.ts';
+import { planVoters } from './plan-voters.ts';
+import { placerOf } from './region-placer.ts';
 import { planReplicas, replicaStage } from './replicas.ts';
-import { startMembers } from './roster.ts';
 
 /** Describes a move, which is any change of a group's members: the group, its target, and how to save progress. */
 export interface MoveSpec {
@@ -100,10 +104,10 @@ export async function reachTarget(
       const group = await viewOf(context, id, targetIndex === undefined);
       targetIndex ??= group.leader.commitIndex;
       const view = { ...group, targetIndex };
-      await recordDamagedCopies(context, id, damagedMembers(group.status));
+      const { repair, roster } = placerOf(env);
+      await repair?.recordCopies(context, id, damagedMembers(group.status));
       const plan = await plannerOf(state.move)(env, id, target, state, view);
-      if (needsRosterCheck(env, id, view, plan) && (await startMembers(context, id)).hasChanged)
-        continue;
+      if (await roster?.beforeRound(context, id, view, plan)) continue;
       if (progressOf(plan) !== progressOf(state)) {
         state = { move: markProgress(plan.move), placement: plan.placement };
         await spec.save(state, plan);
@@ -141,27 +145,15 @@ function isWorthRetrying(error: unknown, hasFoundLeader: boolean): boolean {
   return error instanceof Unfinished && (hasFoundLeader || !(error instanceof NoLeader));
 }
 
-/** Whether the group's list of its members on each node (roster.ts) may be out of date. */
-function needsRosterCheck(env: ControlEnv, id: TenantId, view: GroupView, plan: MovePlan): boolean {
-  // An undeleted `default` is resized, and may still list a node's member as unstarted.
-  const endsResize = plan.move.reason === 'size' && plan.move.phase === 'cleaning';
-  return representsNodes(env, id, view.leader) && (endsResize || hasNewNode(env, id, view, plan));
-}
-
 async function viewOf(context: ControlContext, id: TenantId, isFirst: boolean): Promise<GroupView> {
   const view = await leaderStatus(context, id);
   const { leader, status } = view;
   if (!isFirst || !leader.voters.some((slot) => isWiped(status, slot))) return view;
   // A member that was just created may not know about its group yet, and would be mistaken for a
   // lost one.
-  if (nodeList(context.env) === null) return view;
+  if (!isCluster(context.env)) return view;
   await sleep(1_000);
   return leaderStatus(context, id);
-}
-
-function hasNewNode(env: ControlEnv, id: TenantId, { leader }: GroupView, { voters }: MovePlan) {
-  const nodes = [...leader.voters, ...leader.learners].map((slot) => nodeOf(env, id, slot));
-  return voters.some((slot) => !nodes.includes(nodeOf(env, id, slot)));
 }
 
 function progressOf({ move, placement }: MoveState): string {

@@ -1,7 +1,7 @@
 /** Keeps a tenant's record accurate when a client changes the group's members directly. */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { memberStatus } from '../../group/status.ts';
+import { placesByRegion } from '../env.ts';
 import { regionsByMember, slotRegions } from '../placement.ts';
 import { type ControlContext, retryOnConflict, tenantKey } from '../registry.ts';
 import { placementForSize, placementOf, type TenantRecord } from '../rows/record.ts';
@@ -47,7 +47,7 @@ export async function withVoters(
   const isSameRegions = regions.join() === tenant.regions.join();
   if (size === tenant.size && isSameRegions) return record;
   const changed = { revision: tenant.revision + 1, updated_at: new Date().toISOString() };
-  const keepsPlacement = isSameRegions || nodeList(context.env) !== null;
+  const keepsPlacement = isSameRegions || !placesByRegion(context.env);
   const placement = keepsPlacement ? record.placement : placementForSize(record, size);
   return { ...record, tenant: { ...tenant, size, regions, ...changed }, placement };
 }
@@ -62,7 +62,7 @@ async function regionsOf(
 ): Promise<string[]> {
   const { id, regions } = record.tenant;
   const listed = regions.slice(0, voters.length);
-  if (regions.length === 0 || nodeList(env) !== null) return listed;
+  if (regions.length === 0 || !placesByRegion(env)) return listed;
   const { foundingRegions } = placementOf(record);
   const knownRegionOf = slotRegions(foundingRegions, { members: [] });
   const others = voters.filter((slot) => knownRegionOf(slot) === null);

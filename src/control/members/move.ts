@@ -1,10 +1,10 @@
 /** A move whose state is in the tenant's record, where the admin API shows it. The tenant's job drives it. */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { isReplicaSlot } from '../../common/placement/location-hints.ts';
 import type { Move } from '../../common/protocol/responses/tenant.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import type { ControlEnv } from '../env.ts';
+import { placesByRegion } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
 import type { GroupView } from '../membership.ts';
 import { hasReplicasIn, slotRegions } from '../placement.ts';
@@ -39,7 +39,7 @@ export function voterMoveOf({ tenant: { move } }: TenantRecord): Move | undefine
  */
 export function lacksReplicas(env: ControlEnv, record: TenantRecord): boolean {
   const { replicas = [], local_reads } = record.tenant;
-  if (nodeList(env) !== null || (replicas.length === 0 && !local_reads)) return false;
+  if (!placesByRegion(env) || (replicas.length === 0 && !local_reads)) return false;
   const slots = membersOfRecord(record).map(({ slot }) => slot);
   return slots.length === 0 || !hasReplicasIn(replicas, slots);
 }

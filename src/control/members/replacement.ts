@@ -3,18 +3,19 @@
  *
  * A leader reports that such a member does not respond, which creates this job. The job queries the group's
  * members until all respond again, or until one has been missing for REPLACE_AFTER. It then starts a move to
- * the other members and a successor. A member that reports itself as damaged is replaced at once (rebuild.ts).
+ * the other members and a successor. A member that reports itself as damaged is replaced at once.
  */
 
 import * as v from 'valibot';
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { isReplicaSlot } from '../../common/placement/location-hints.ts';
-import { isDefaultId, type TenantId, withMetrics } from '../../common/protocol/member.ts';
+import { type TenantId, withMetrics } from '../../common/protocol/member.ts';
 import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { startDeadline } from '../../group/deadline.ts';
+import { isCluster } from '../../group/env.ts';
 import { type GroupStatus, groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
+import { placesByRegion } from '../env.ts';
 import {
   backoffMs,
   dueKey,
@@ -26,25 +27,15 @@ import {
 } from '../jobs/job.ts';
 import { leaderStatus } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
-import {
-  desiredVoters,
-  isSameSlots,
-  isWiped,
-  regionsAfterLoss,
-  slotRegions,
-} from '../placement.ts';
+import { damagedMembers, isWiped, regionsAfterLoss, slotRegions } from '../placement.ts';
 import { type ControlContext, commit, ignoreConflict, readRow, tenantKey } from '../registry.ts';
 import { placementOf, type TenantRecord } from '../rows/record.ts';
 import { readRecord, writeRecord } from '../rows/records.ts';
 import { readGroupMove, replicasOfGroup, requestMove } from './group-move.ts';
 import { voterMoveOf, withMove } from './move.ts';
-import { isStalled, slotsToRenew, unique } from './plan.ts';
-import {
-  damagedMembers,
-  logUnstartable,
-  recordDamagedCopies,
-  unstartableSlots,
-} from './rebuild.ts';
+import type { LostMembers } from './placer.ts';
+import { isStalled, unique } from './plan.ts';
+import { placerOf } from './region-placer.ts';
 
 const reportMs = 10_000;
 /** A voter counts as lost only if it was missing at this many evenly spaced checks, and the first one. */
@@ -79,14 +70,8 @@ interface Replacement {
 }
 
 /** What the job has found out about a group that has lost members. */
-interface Loss extends Replacement {
-  readonly id: TenantId;
+interface Loss extends Replacement, LostMembers {
   readonly record: TenantRecord | null;
-  readonly status: GroupStatus;
-  /** The slots whose members report that they are damaged. */
-  readonly damaged: readonly number[];
-  /** The slots whose node responds, but cannot start their members. */
-  readonly unstartable: readonly number[];
 }
 
 const slots = v.array(v.number());
@@ -155,8 +140,8 @@ export const replacementReconciler: Reconciler = {
       const error = `members ${missingVoters.join(', ')} of ${id} are unavailable; none is replaced without a healthy majority. If they are lost for good, use /v1/recover or restore a backup`;
       return { status: 'retry', error, state: JSON.stringify({ ...monitor, since: {} }) };
     }
-    const unstartable = await unstartableSlots(context.env, id, status);
-    const awaited = replaceableAmong(context.env, id, missing, unstartable);
+    const triage = await placerOf(context.env).repair?.triage(context.env, id, status, missing);
+    const { awaited = missing, unstartable = [] } = triage ?? {};
     if (awaited.length === 0 && damaged.length === 0) return done;
     const now = dateMs();
     const delayOf = (slot: number) =>
@@ -181,20 +166,6 @@ export const replacementReconciler: Reconciler = {
   },
 };
 
-/**
- * On a cluster, the members of `default` represent the nodes, which only operators change. So such a member
- * is replaced only if its node responds and cannot start it.
- */
-function replaceableAmong(
-  env: ControlEnv,
-  id: TenantId,
-  missing: readonly number[],
-  unstartable: readonly number[],
-): readonly number[] {
-  if (nodeList(env) === null || !isDefaultId(id)) return missing;
-  return missing.filter((slot) => unstartable.includes(slot));
-}
-
 /** Returns since when each member has been missing, which ones have exceeded their delay, and when to check again. */
 function timeAbsences(
   monitor: MissingMemberWatch,
@@ -215,27 +186,24 @@ function timeAbsences(
 /** Starts the move that replaces the lost members. Returns 'busy' if another change has to finish first. */
 async function startReplacement(
   context: ControlContext,
-  { id, record, status, voters, lost, damaged, unstartable }: Loss,
+  loss: Loss,
 ): Promise<'started' | 'busy' | { readonly refusal: string }> {
   const { env } = context;
+  const { id, record, status, voters, lost, damaged } = loss;
   // A replaced member deletes its data when it returns, and may have had the last good copy.
   const withData = lost.filter((slot) => !isWiped(status, slot) && !damaged.includes(slot));
   if (newestOf(status)?.metrics?.alarms?.includes('CORRUPT') && withData.length > 0)
     return {
       refusal: `member ${withData.join(' and ')} of ${id} is not replaced during the CORRUPT alarm, because it may have the only correct data. Replace it by hand, or clear the alarm`,
     };
-  const isOnNodes = nodeList(env) !== null;
   // A move between regions abandons unreachable slots by itself. A move between nodes has to be
   // given the lost slots.
-  const groupMove = isOnNodes ? null : await readGroupMove(context, id);
+  const groupMove = placesByRegion(env) ? await readGroupMove(context, id) : null;
   if ((groupMove && groupMove.move.reason !== 'replicas') || (record && isBusy(record)))
     return 'busy';
-  const kept = lost.filter((slot) => damaged.includes(slot) || unstartable.includes(slot));
-  if (isOnNodes && kept.length === 0 && !hasFreeNode(env, id, status, lost))
-    return { refusal: `no node is free to replace member ${lost.join(' and ')} of ${id}` };
-  await recordDamagedCopies(context, id, kept);
-  for (const slot of kept) if (unstartable.includes(slot)) logUnstartable(env, id, slot);
-  if (record && !isOnNodes) await beginMove(context, record, status, { lost, voters });
+  const refusal = await placerOf(env).repair?.prepare(context, loss);
+  if (refusal) return { refusal };
+  if (record && placesByRegion(env)) await beginMove(context, record, status, { lost, voters });
   else await moveGroupFrom(context, id, status, { lost, voters });
   return 'started';
 }
@@ -256,7 +224,7 @@ async function isLeftAlone(
   if (record !== null) return false;
   // Without a name, the tenant may be implicit. A damaged member cannot report the name either.
   if (name === '' && !newestOf(await queryStatus())?.isDeleted) return false;
-  if (nodeList(env) === null) return true;
+  if (!isCluster(env)) return true;
   const status = await queryStatus();
   const damaged = damagedMembers(status).length;
   // A tenant is often replaced because it is beyond repair, and its job would then fail until the purge.
@@ -320,15 +288,6 @@ function beginMove(
   return writeRecord(context, record, moving, { audit });
 }
 
-function hasFreeNode(env: ControlEnv, id: TenantId, status: GroupStatus, lost: readonly number[]) {
-  const leader = newestOf(status);
-  if (leader === undefined) return false;
-  const voters = desiredVoters(env, id, leader, status, { target: 'keep' }, { presumedLost: lost });
-  return (
-    !isSameSlots(voters, leader.voters) || slotsToRenew({ status, leader }, voters, lost).length > 0
-  );
-}
-
 async function moveGroupFrom(
   context: ControlContext,
   id: TenantId,
@@ -338,7 +297,9 @@ async function moveGroupFrom(
 ): Promise<void> {
   const { env } = context;
   const wanted = regionsAfterLoss(env, status, voters, lost, slotRegions([], status));
-  const target = nodeList(env) ? ({ size: 'keep' } as const) : { size: voters.length, wanted };
+  const target = placesByRegion(env)
+    ? { size: voters.length, wanted }
+    : ({ size: 'keep' } as const);
   const earlier = await readGroupMove(context, id);
   const { modRevision } = await requestMove(context, id, { ...target, lost, borrowed });
   if (modRevision !== earlier?.modRevision)

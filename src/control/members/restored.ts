@@ -7,9 +7,9 @@ import { startDeadline } from '../../group/deadline.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { desiredVoters } from '../placement.ts';
 import { RegistryError } from '../registry.ts';
 import { moveGroup, moveWithoutJob } from './group-move.ts';
+import { placerOf } from './region-placer.ts';
 
 const stepMs = 30_000;
 const waitMs = 15 * 60_000;
@@ -63,4 +63,4 @@ export async function awaitVoters(
 }
 
 export const expectedVoters = (env: ControlEnv, id: TenantId, size: number) =>
-  desiredVoters(env, id, { voters: [foundingSlots[0]] }, { members: [] }, { target: size });
+  placerOf(env).firstVoters(env, id, size);

@@ -15,17 +15,14 @@ import { type GroupStatus, groupStatus, memberStatus, newestOf } from '../../gro
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { moveGroup, requestMove } from '../members/group-move.ts';
-import { desiredVoters, hasLostNode, isSameSlots } from '../placement.ts';
+import { isSameSlots } from '../placement.ts';
 import { type ControlContext, RegistryError, tenantKey } from '../registry.ts';
 import { deletedKey } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
-import {
-  representsNodes,
-  type SizeSource,
-  voterCount,
-  wantedVoters,
-} from '../rows/wanted-voters.ts';
+import { voterCount } from '../rows/size.ts';
 import { forgetSize, rememberSize } from './sizes.ts';
+import { desiredVoters, hasLostNode } from './voters.ts';
+import { representsNodes, type SizeSource, wantedVoters } from './wanted-voters.ts';
 
 /** Each move may copy a whole tenant. */
 export const movesAtOnce = 2;

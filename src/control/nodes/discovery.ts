@@ -4,6 +4,7 @@
  */
 
 import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
+import type { ListEnv } from '../../common/cluster/node-list.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
@@ -36,7 +37,7 @@ export const possibleImplicitTenants = async (env: ControlEnv) =>
   candidatesIn(await hostedTenants(env));
 
 /** Called whenever a member starts (control/member-control.ts). A node searches its own tenants once. */
-export async function discoverLocalTenants(env: ControlEnv): Promise<void> {
+export async function discoverLocalTenants(env: ControlEnv & ListEnv): Promise<void> {
   if (!env.NOTES || steadyMs() < cache().nextSearchAt) return;
   cache().nextSearchAt = Number.POSITIVE_INFINITY;
   try {

@@ -29,32 +29,17 @@ import {
   newestOf,
   outdatedSlots,
 } from '../../group/status.ts';
+import type { ClusterHealth, NodeState } from '../../router/node-reports.ts';
 import type { ControlEnv } from '../env.ts';
-import { listedMembers } from '../members/roster.ts';
-import { desiredVoters, isSameSlots } from '../placement.ts';
+import { isSameSlots } from '../placement.ts';
 import { RegistryError } from '../registry.ts';
-import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
 import { growBuiltInGroups } from './balance.ts';
+import { listedMembers } from './roster.ts';
 import { readSizes, type Sizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
 import { tenantsOf } from './tenants.ts';
-
-/**
- * A `ready` node has all the voters that it should have. On a `joining` node, some tenants have no
- * voter yet. A `silent` node does not respond. An `expected` node was added, but has not been
- * started yet. The members on a `disk-full` node do not participate.
- */
-type NodeState = 'ready' | 'joining' | 'silent' | 'disk-full' | 'expected';
-
-interface ClusterHealth {
-  /** The reason why the cluster cannot lose a node now, or null if it can lose any one node. */
-  readonly risk: string | null;
-  readonly nodes: readonly {
-    readonly name: string;
-    readonly url: string;
-    readonly state: NodeState;
-  }[];
-}
+import { desiredVoters } from './voters.ts';
+import { representsNodes, type SizeSource } from './wanted-voters.ts';
 
 const concurrentTenantsMax = 32;
 const healthCheckMs = 60_000;

@@ -32,14 +32,12 @@ import { remainingMs, startDeadline } from '../../group/deadline.ts';
 import { type GroupRequest, type GroupResult, type Refused, refused } from '../../group/result.ts';
 import { sendToGroup } from '../../group/send.ts';
 import { memberStatus } from '../../group/status.ts';
+import type { ClusterResult } from '../../router/etcd/member-calls.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { listedMembers, requestMemberList } from '../members/roster.ts';
 import { RegistryError } from '../registry.ts';
 import { changeNodes, requireNodesReady, withExpectedNode } from './change.ts';
 import { beginRemoval, finishRemoval, labelOf, requireQuorumsWithout } from './removal.ts';
-
-/** `reason` is added to etcd's error message. */
-type ClusterResult = GroupResult & { readonly reason?: string };
+import { listedMembers, requestMemberList } from './roster.ts';
 
 /** The reason has to reach the client before its own timeout. */
 const replyMarginMs = 300;

@@ -27,23 +27,23 @@ import {
   dueKey,
   duePrefix,
   failureKey,
+  type Job,
   type JobOutcome,
   parseJobKey,
-  type Reconciler,
   Unfinished,
 } from '../jobs/job.ts';
 import { continuePass, type PassItem } from '../jobs/pass.ts';
-import { startMembers } from '../members/roster.ts';
 import { parseRow } from '../parse-row.ts';
 import { type ControlContext, readRows } from '../registry.ts';
-import { representsNodes, type SizeSource } from '../rows/wanted-voters.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
 import { finishRemoval, labelOf } from './removal.ts';
+import { startMembers } from './roster.ts';
 import { forgetSize, readSizes } from './sizes.ts';
 import { markSpread } from './spread.ts';
-import { renewTombstones, spreadTombstones } from './standing.ts';
 import { tenantsOf } from './tenants.ts';
+import { renewTombstones, spreadTombstones } from './tombstones.ts';
+import { representsNodes, type SizeSource } from './wanted-voters.ts';
 
 const changeWithinMs = 15_000;
 /** One attempt has to check all tenants. */
@@ -78,14 +78,14 @@ type Progress = v.InferOutput<typeof progressSchema>;
  * The job is not exclusive, because the node that is removed may be the one that runs it. The next
  * leader of the registry then continues at once.
  */
-export const rebalanceReconciler: Reconciler = {
-  sharesSteps: true,
-  async reconcile(context, { state, failures }) {
-    // A new job has no state, and one of version 0.1.0 has only the length of its last pause.
-    const stored = /^\d*$/.test(state.text) ? undefined : parseRow(progressSchema, state);
-    return rebalanceAll(context, failures > 0, stored);
-  },
-};
+export async function rebalance(
+  context: ControlContext,
+  { state, failures }: Job,
+): Promise<JobOutcome> {
+  // A new job has no state, and one of version 0.1.0 has only the length of its last pause.
+  const stored = /^\d*$/.test(state.text) ? undefined : parseRow(progressSchema, state);
+  return rebalanceAll(context, failures > 0, stored);
+}
 
 async function rebalanceAll(
   step: ControlContext,

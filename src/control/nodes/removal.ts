@@ -36,13 +36,13 @@ import { withoutLagging } from '../../group/lag.ts';
 import { type GroupStatus, groupStatus, isInitialized, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { dropUnstarted } from '../members/roster.ts';
 import { isWiped } from '../placement.ts';
 import { type ControlContext, tenantKey } from '../registry.ts';
 import { hasServed } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, newestNodes, withLeavingNode, withoutNode } from './change.ts';
+import { dropUnstarted } from './roster.ts';
 import { readSizes, type Sizes } from './sizes.ts';
 
 const checksAtOnce = 32;

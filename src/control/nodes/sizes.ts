@@ -9,7 +9,7 @@ import { isDefaultId, type TenantId } from '../../common/protocol/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { type GroupMove, readGroupMove } from '../members/group-move.ts';
+import { readGroupMove, sizeToRecord } from '../members/group-move.ts';
 import { parseEach, parseRow } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -24,7 +24,8 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { deletedKey, parseRecord } from '../rows/record.ts';
-import { type Members, type SizeSource, voterCount } from '../rows/wanted-voters.ts';
+import type { Members } from '../rows/size.ts';
+import type { SizeSource } from './wanted-voters.ts';
 
 const shrunkPrefix = 'shrunk/';
 const parseSize = (row: Row) => parseRow(v.number(), row);
@@ -77,15 +78,12 @@ export async function forgetSize(context: ControlContext, id: TenantId): Promise
   await commit(context, { unchanged: [], put: [], drop: [shrunkPrefix + id] });
 }
 
-/** The size of a group that has no record yet. Read the move before the members, because it may end in between. */
-export async function sizeToRecord(
+/** The size to record for a group with these voters, which may have had more before the cluster shrank. */
+export async function sizeBeforeShrinking(
   context: ControlContext,
   id: TenantId,
-  move: GroupMove | null,
-  group: Members,
+  voters: number,
 ): Promise<number> {
-  const target = move?.placement.wanted?.length ?? move?.target.size;
-  const voters = typeof target === 'number' ? target : voterCount(group);
   const limit = votersMax(context.env);
   if (limit === Infinity || isDefaultId(id)) return voters;
   const row = await readRow(context, shrunkPrefix + id);

@@ -1,6 +1,12 @@
 /** Lists the tenants of all nodes. */
+
 import { listLocalTenants } from '../../common/cluster/local-tenants.ts';
-import { joinedNodes, type NodeList, nodeList } from '../../common/cluster/node-list.ts';
+import {
+  joinedNodes,
+  type ListEnv,
+  type NodeList,
+  nodeList,
+} from '../../common/cluster/node-list.ts';
 import { tenantsOnNode } from '../../common/cluster/nodes.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import type { ControlEnv } from '../env.ts';
@@ -18,8 +24,8 @@ export async function tenantsOf(env: ControlEnv): Promise<TenantId[] | null> {
   return [...new Set([systemTenant, defaultTenant, ...names])];
 }
 
-/** The sorted IDs of the groups on a standalone server, or on the nodes that respond. Cloudflare cannot list any. */
-export async function hostedTenants(env: ControlEnv): Promise<TenantId[]> {
+/** The sorted IDs of the groups on a standalone server, or on the nodes that respond. */
+export async function hostedTenants(env: ControlEnv & ListEnv): Promise<TenantId[]> {
   if (!env.NOTES) return [];
   const ids = nodeList(env) === null ? await listLocalTenants(env) : await tenantsOf(env);
   return (ids ?? []).toSorted();

@@ -6,11 +6,11 @@ import type { Subrequests } from '../../common/runtime/subrequests.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { configuredDestination } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
-import { standingOf, writeTombstones } from '../nodes/standing.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { readRecord } from '../rows/records.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
 import { parseTenantRestore, resultOf, tenantRestoreKey } from '../rows/tenant-restore.ts';
+import { standingOf, writeTombstones } from '../tenants/standing.ts';
 
 /** `depth` is that of the request which the member serves. Throws Unfinished and RegistryError. */
 export async function checkFounding(

@@ -1,12 +1,13 @@
 /** The records that a restore writes. They keep nothing about the lost deployment's members. */
 
-import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
 import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';
-import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { settingsFrom } from '../../common/settings/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
 import type { ControlEnv } from '../env.ts';
+import { placesByRegion } from '../env.ts';
+import { placerOf } from '../members/region-placer.ts';
 import type { BackupEntry } from '../rows/backup-entry.ts';
 import { envFor, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { firstDue } from '../rows/records.ts';
@@ -29,11 +30,10 @@ export function restoredTenant(env: ControlEnv, { tenant, growsWithNodes }: Save
   // The floor belongs to the lost group's revisions.
   if (tenant.replaced?.floor) settings.replaced = { ...tenant.replaced, floor: undefined };
   // A cluster of nodes has no regions for replicas.
-  const reads = { replicas: nodeList(env) ? [] : replicas, local_reads };
+  const reads = { replicas: placesByRegion(env) ? replicas : [], local_reads };
   const rest = { ...settings, ...settingsFrom({ ...settings, ...reads }) };
-  // On a cluster, `default` has a member on every node.
-  const nodes = tenant.name === defaultTenant && tenant.state !== 'deleted' ? nodeList(env) : null;
-  if (nodes !== null) return { ...rest, size: joinedNodes(nodes).length };
+  const size = tenant.state === 'deleted' ? undefined : placerOf(env).imposedSize(env, tenant.name);
+  if (size !== undefined) return { ...rest, size };
   return growsWithNodes ? { ...rest, size: groupSize(env) } : rest;
 }
 

@@ -11,7 +11,6 @@ import type { Backup } from '../../backup/saved.ts';
 import { defaultTenant } from '../../common/protocol/member.ts';
 import type { TenantUsage } from '../../common/reports/usage.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupOf } from '../../group/group.ts';
 import { abandonTransfer, randomId } from '../../group/snapshot/write.ts';
@@ -22,6 +21,7 @@ import { hasTime, withMoreTime, withOwnDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import type { Seat } from '../jobs/width.ts';
 import { moveGroup } from '../members/group-move.ts';
+import { placerOf } from '../members/region-placer.ts';
 import { applySettings, settingsOf } from '../members/settings.ts';
 import { InvalidRow, ignoreInvalidRow } from '../parse-row.ts';
 import {
@@ -53,7 +53,6 @@ import {
   type RestoreResult,
   type Transfer,
 } from '../rows/tenant-restore.ts';
-import { wantedVoters } from '../rows/wanted-voters.ts';
 import { TenantError } from '../tenants/errors.ts';
 import { finishChange, finishDeletion, tryStep } from '../tenants/steps.ts';
 import { discardSuccessor } from '../tenants/successor.ts';
@@ -440,7 +439,7 @@ export class TenantRestorer {
       { ...after, due },
       more,
     );
-    const extraMs = isSelfHosted(env) ? 0 : distantGrowthMs;
+    const extraMs = env.routing.hasRegions(env) ? distantGrowthMs : 0;
     if (due !== null) await tryStep(withMoreTime(this.context, extraMs), written, finishChange);
   }
 
@@ -459,7 +458,7 @@ export class TenantRestorer {
         const written = await writeRecord(this.context, holder, restoredRecord(env, saved));
         await tryStep(this.context, written, finishChange);
       }
-      const wanted = wantedVoters(env, id, { target: tenant.size }, { voters: [] });
+      const wanted = placerOf(env).votersFor(env, id, tenant.size, { voters: [] });
       if (wanted > 1 && (await countVoters(env, id)) < wanted) throw new Unfinished(stillCopying);
       // A successor is closed until it has its settings. A larger group gets them before its members.
       if (wanted === 1 && tenant.replaced && holder.due !== null)

@@ -8,10 +8,10 @@
  * crash at any point, either the group is intact or nothing is left of it.
  */
 
-import { furtherSlots } from '../../common/cluster/node-list.ts';
 import { type Occupant, RestoreReply_Outcome as Outcome } from '../../common/gen/backup_pb.js';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
+import { furtherSlots } from '../../group/env.ts';
 import { sendStep } from '../../group/snapshot/write.ts';
 import { hasDeletionTombstone, memberStatus } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
@@ -61,7 +61,7 @@ export async function vacate(
   const { env } = context;
   // A purge can leave tombstones that no founding slot points to.
   const further = await Promise.all(
-    furtherSlots(env).map((slot) => memberStatus(env, id, slot, {})),
+    furtherSlots(env, id).map((slot) => memberStatus(env, id, slot, {})),
   );
   const known = new Set(further.filter(hasDeletionTombstone).map(({ place }) => place));
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {

@@ -1,6 +1,5 @@
 /** Detects a record that is behind its group, because a recovery of the registry has lost a change. */
 
-import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
 import { recoveredRevisionMin } from '../../common/keys/revision-floor.ts';
 import { skippedRevisions } from '../../common/protocol/limits.ts';
 import {
@@ -9,6 +8,7 @@ import {
   type TenantId,
   withHistory,
 } from '../../common/protocol/member.ts';
+import { isOnRemovedNode } from '../../group/env.ts';
 import {
   currentMembers,
   type GroupStatus,

@@ -5,7 +5,6 @@
 
 import { memberPaths, systemTenant } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { remainingMs, startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupOf } from '../../group/group.ts';
 import { memberStub } from '../../group/post.ts';
@@ -46,7 +45,7 @@ export async function surveyNearRegistry(base: UsageContext, query: SurveyQuery)
   const readsFrom = { slot: groupOf(systemTenant).hint?.slot ?? 1, minRevision: pages[0].revision };
   const request = { query, readsFrom, timeoutMs: remainingMs(deadline) };
   // Nodes are near each other.
-  const survey = isSelfHosted(env) ? null : await requestSurvey(env, request);
+  const survey = env.routing.hasWorkerLimits(env) ? await requestSurvey(env, request) : null;
   return survey ?? surveyTenants({ ...base, deadline }, query);
 }
 

@@ -1,8 +1,3 @@
-/**
- * A survey scans all tenants, counts them, and returns the largest or those that need attention. It holds one page
- * in memory. There is no index, because some reasons depend on the time, and earlier releases would not maintain it.
- */
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { remainingMs } from '../../group/deadline.ts';
 import type { InvalidRow } from '../parse-row.ts';
 import type { Reason } from '../rows/alerts.ts';
@@ -40,7 +35,7 @@ export interface Survey {
 }
 
 export const regionCheckFor = ({ env }: UsageContext, { attention }: { attention: boolean }) =>
-  attention && !isSelfHosted(env) ? new RegionCheck() : undefined;
+  attention && env.routing.hasRegions(env) ? new RegionCheck() : undefined;
 
 export async function surveyTenants(context: UsageContext, query: SurveyQuery): Promise<Survey> {
   const { after, bySize } = query;

@@ -1,7 +1,5 @@
 /** Changes a tenant: writes the desired state into its record, and then applies it to the group. */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
-import { defaultTenant } from '../../common/protocol/member.ts';
 import { votersOf } from '../../common/reports/usage.ts';
 import {
   changedSettings,
@@ -14,14 +12,16 @@ import {
 } from '../../common/settings/tenant-settings.ts';
 import { groupSize } from '../../group/env.ts';
 import { jobTimeMs } from '../agreed-time.ts';
+import { placesByRegion } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
 import { voterMoveOf, withMove } from '../members/move.ts';
+import { hasImposedSize, placerOf } from '../members/region-placer.ts';
 import { applyRecord, disableLocalReads } from '../members/settings.ts';
 import { type ControlContext, commit, retryOnConflict, tenantKey } from '../registry.ts';
-import { lacksLocalReads } from '../rows/attention.ts';
 import { placementOf, regionsToRegrow, type Tenant, type TenantRecord } from '../rows/record.ts';
 import { firstDue, writeRecord } from '../rows/records.ts';
 import { reportsOf } from '../rows/reports.ts';
+import { lacksLocalReads } from '../usage/attention.ts';
 import { currentRecord } from './current.ts';
 import {
   asNotReady,
@@ -47,8 +47,7 @@ export type Precondition = (tenant: Tenant) => void;
 
 /** Whether the nodes of a cluster give `default` more members than this. A tenant file may still state such a size. */
 export function isOutgrownSize({ env }: ControlContext, name: string, size: unknown): boolean {
-  const nodes = nodeList(env)?.nodes.length ?? 0;
-  return name === defaultTenant && typeof size === 'number' && size < nodes;
+  return typeof size === 'number' && placerOf(env).isOutgrown(env, name, size);
 }
 
 /**
@@ -131,7 +130,7 @@ export async function checkChange(
 ): Promise<Tenant> {
   await checkRestored(context, record);
   const { name, size } = record.tenant;
-  if (name === defaultTenant && nodeList(context.env) !== null && (patch.size ?? size) !== size)
+  if (hasImposedSize(context.env, name) && (patch.size ?? size) !== size)
     throw new TenantError(
       'invalid',
       'size: default has a member on every node; add or remove a node to change its size',
@@ -203,10 +202,10 @@ async function save(
   // Version 0.1.0 drops the job of a move that it does not understand.
   const hasLostJob = before.tenant.move !== undefined && before.due === null;
   // Regions mean nothing on a cluster of nodes, so there they are only recorded.
-  const isOutsideCluster = nodeList(context.env) === null;
+  const isByRegion = placesByRegion(context.env);
   // A patch that repeats the tenant's replicas checks the group again, and repairs it.
   const checksReplicas =
-    isOutsideCluster && patch.replicas !== undefined && tenant.replicas !== undefined;
+    isByRegion && patch.replicas !== undefined && tenant.replicas !== undefined;
   const withReplicas = (after: TenantRecord) =>
     checksReplicas && !move && !before.isResizing ? withMove(before, after, 'replicas') : after;
   const setsRegions = patch.regions !== undefined;
@@ -220,10 +219,10 @@ async function save(
   const write = (after: TenantRecord) =>
     writeRecord(context, before, setsRegions ? withoutFormerRegions(after) : after, { audit });
   const after = { ...before, tenant, growsWithNodes };
-  const isOtherRegions = isOutsideCluster && tenant.regions.join() !== before.tenant.regions.join();
+  const isOtherRegions = isByRegion && tenant.regions.join() !== before.tenant.regions.join();
   if (isOtherRegions && setsRegions) return write(withMove(before, after, 'regions'));
   // The request runs the first step of a resize itself, so the job must not compete with it.
-  if (isOtherSize && isOutsideCluster) {
+  if (isOtherSize && isByRegion) {
     const resizing = withMove(before, after, 'size');
     return write(move?.reason === 'regions' ? resizing : { ...resizing, due: firstDue(tenant) });
   }

@@ -5,8 +5,8 @@
  * See docs/decisions/names.md#terms for the term predecessor.
  */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
-import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
+import { hasImposedSize } from '../members/region-placer.ts';
 import { type ControlContext, readRow, retryOnConflict, tenantKey } from '../registry.ts';
 import { retiredKey, type Tenant } from '../rows/record.ts';
 import { readRecord } from '../rows/records.ts';
@@ -55,7 +55,7 @@ export async function cloneTenant(
     const spec = {
       ...source,
       // On a cluster, the size of `default` is the number of nodes.
-      size: name === defaultTenant && nodeList(context.env) !== null ? undefined : source.size,
+      size: hasImposedSize(context.env, name) ? undefined : source.size,
       regions: source.regions.length > 0 ? source.regions : undefined,
       jurisdiction: source.jurisdiction ?? undefined,
       labels,

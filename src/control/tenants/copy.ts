@@ -7,11 +7,11 @@
  * begins at the same revision.
  */
 
-import { isOnRemovedNode } from '../../common/cluster/node-list.ts';
 import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { operator } from '../../group/credentials.ts';
+import { isOnRemovedNode } from '../../group/env.ts';
 import { causeOf } from '../../group/result.ts';
 import { BackupLost, closeSnapshot, openSnapshot, readPart } from '../../group/snapshot/read.ts';
 import { randomId, type SendResult, sendSnapshot } from '../../group/snapshot/write.ts';

@@ -4,7 +4,6 @@
  * See docs/decisions/names.md#terms for the terms holder, first ID and retired.
  */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { jurisdictions, namespaceFor } from '../../common/placement/jurisdiction.ts';
 import { defaultTenant, type TenantId, withHistory } from '../../common/protocol/member.ts';
 import { configOf } from '../../common/settings/config.ts';
@@ -16,12 +15,12 @@ import {
   settingsFrom,
 } from '../../common/settings/tenant-settings.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
-import { groupSize } from '../../group/env.ts';
+import { groupSize, isCluster } from '../../group/env.ts';
 import { groupStatus, hasDeletionTombstone, newestOf } from '../../group/status.ts';
 import { configuredDestination } from '../backups/storage.ts';
 import type { ControlEnv } from '../env.ts';
-import { readGroupMove } from '../members/group-move.ts';
-import { sizeToRecord } from '../nodes/sizes.ts';
+import { readGroupMove, sizeToRecord } from '../members/group-move.ts';
+import type { Outage } from '../node-control.ts';
 import {
   type AuditEvent,
   type ControlContext,
@@ -42,7 +41,7 @@ import { firstDue, readRecord } from '../rows/records.ts';
 import { isRunning, readRestore } from '../rows/restore.ts';
 import { readTenantRestore } from '../rows/tenant-restore.ts';
 import { checkReadSettings, checkRestored, hasDataError, TenantError } from './errors.ts';
-import { findOutage, type Outage } from './founders.ts';
+import { findOutage } from './founders.ts';
 import { historyOfGroup, historyOfNewTenant } from './history.ts';
 import { resumeCreation } from './missed.ts';
 import { firstIdOf, newIdIn } from './names.ts';
@@ -261,7 +260,7 @@ export async function newTenant(
   const mayBeImplicit = status !== null && !isFirst && !isRetired;
   if (mayBeImplicit && (await countVoters(env, firstIdOf(name))) > 0) throw hasDataError(name);
   // A creation during an outage has retired the first ID, and was interrupted before it wrote the record.
-  if (!adopt && nodeList(env) !== null && status?.members.some(hasDeletionTombstone))
+  if (!adopt && isCluster(env) && status?.members.some(hasDeletionTombstone))
     return newTenant(context, name, spec, isRetired, false, true);
   if (!adopt) return { ...tenant, ...historyOfNewTenant(env) };
   const group = (status && newestOf(status)) ?? { voters };

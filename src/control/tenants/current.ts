@@ -10,8 +10,7 @@
 import { defaultTenant, withHistory } from '../../common/protocol/member.ts';
 import { groupSize } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
-import { readGroupMove } from '../members/group-move.ts';
-import { sizeToRecord } from '../nodes/sizes.ts';
+import { readGroupMove, sizeToRecord } from '../members/group-move.ts';
 import { type ControlContext, readRow, tenantKey } from '../registry.ts';
 import { isReachedByName, unwrittenRecord } from '../rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../rows/record.ts';

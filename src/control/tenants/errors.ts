@@ -1,12 +1,12 @@
 /** The ways in which an operation on a tenant is refused. The router maps them to HTTP. */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { jurisdictionOf, namespaceFor } from '../../common/placement/jurisdiction.ts';
 import { etcdErrors } from '../../common/protocol/errors.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { readSettingsProblem } from '../../common/settings/tenant-settings.ts';
 import type { Refused } from '../../group/result.ts';
 import type { ControlEnv } from '../env.ts';
+import { placesByRegion } from '../env.ts';
 import { Unfinished } from '../jobs/job.ts';
 import type { ControlContext } from '../registry.ts';
 import type { Tenant, TenantRecord } from '../rows/record.ts';
@@ -50,7 +50,7 @@ export function checkNotBeingReplaced({ tenant, replacement }: TenantRecord): vo
 /** Returns the tenant if it can have its replicas and local reads. Throws TenantError. */
 export function checkReadSettings(env: ControlEnv, tenant: Tenant): Tenant {
   const problem =
-    tenant.replicas?.length && nodeList(env) !== null
+    tenant.replicas?.length && !placesByRegion(env)
       ? 'replicas: a self-hosted deployment has no regions to put them in; local_reads works without replicas'
       : readSettingsProblem(tenant);
   if (problem !== null) throw new TenantError('invalid', problem);

@@ -8,7 +8,7 @@ import { hintsOfSlot } from '../../common/placement/spread.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { type TenantUsage, votersOf } from '../../common/reports/usage.ts';
-import { configOf, isSelfHosted, withConfig } from '../../common/settings/config.ts';
+import { configOf, withConfig } from '../../common/settings/config.ts';
 import { groupStatus, memberStatus, newestOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { slotRegions } from '../placement.ts';
@@ -18,7 +18,7 @@ import { lastReport } from '../rows/reports.ts';
 
 function mayChooseRegions(env: ControlEnv): boolean {
   const { locationHints, hasDefaultHints } = configOf(env);
-  return !isSelfHosted(env) && (hasDefaultHints || !locationHints);
+  return env.routing.hasRegions(env) && (hasDefaultHints || !locationHints);
 }
 
 /**

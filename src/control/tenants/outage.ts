@@ -6,26 +6,19 @@
  * See docs/decisions/names.md#terms for the terms first ID and retired.
  */
 
-import { furtherSlots, isInherited } from '../../common/cluster/node-list.ts';
 import { type BirthAnswer, Tombstone_Kind } from '../../common/gen/peer_pb.js';
 import { isScratchName } from '../../common/protocol/drill.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
+import { furtherSlots, topologyOf } from '../../group/env.ts';
 import { groupStatus, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { isSpread } from '../nodes/spread.ts';
+import { nodeControlOf, type Outage } from '../node-control.ts';
 import { type ControlContext, implicitKey, readRow } from '../registry.ts';
 import type { Tenant } from '../rows/record.ts';
 import { asNotReady, hasDataError, TenantError } from './errors.ts';
-import {
-  chooseFounders,
-  type Founding,
-  namesOf,
-  type Outage,
-  querySlots,
-  reachableSlots,
-} from './founders.ts';
+import { chooseFounders, type Founding, namesOf, querySlots, reachableSlots } from './founders.ts';
 import { firstIdOf, rememberId } from './names.ts';
 
 /** Checks that no implicit tenant can serve the name when the nodes return. It writes nothing. Throws TenantError. */
@@ -45,12 +38,15 @@ async function checkUnused(context: ControlContext, name: string, outage: Outage
   if ((await readRow(context, implicitKey(name))) !== null)
     throw new Unfinished('an implicit tenant has that name');
   // An inherited slot 1 knows of an older group only after the tenants have been rebalanced.
-  const mayBeUninformed = configOf(env).openTenants && isInherited(env, firstIdOf(name), 1);
+  const mayBeUninformed =
+    configOf(env).openTenants && topologyOf(env, firstIdOf(name))?.isInherited(1);
   if (mayBeUninformed && !(await isSpread(context))) throw new Unfinished(mayBeImplicit());
   if (!mayHideGroup(context, slots)) return;
   const hasTrace = replies.some(({ state }) => state.case === 'incarnation' && state.value !== '');
   if (hasTrace || !(await isSpread(context))) throw new Unfinished(mayBeImplicit());
 }
+
+const isSpread = (context: ControlContext) => nodeControlOf(context.env)?.isSpread(context);
 
 const mayBeImplicit = () =>
   `an implicit tenant of that name may exist there (${spelled('OPEN_TENANTS')} is "true")`;
@@ -105,7 +101,7 @@ const retireInOutage = (context: ControlContext, name: string, outage: Outage) =
 export async function retireGuessedId(context: ControlContext, { name, id }: Tenant) {
   if (id === name || !configOf(context.env).openTenants || isScratchName(name)) return false;
   // After a rebuild, one node has all founding slots, and routers must find a tombstone while it is down.
-  const slots = [...foundingSlots, ...furtherSlots(context.env)];
+  const slots = [...foundingSlots, ...furtherSlots(context.env, firstIdOf(name))];
   await retireFirstId(context, name, slots).catch(asNotReady);
   return true;
 }

@@ -6,6 +6,7 @@
  *
  * See docs/decisions/names.md#terms for the terms holder, successor and fence.
  */
+
 import * as v from 'valibot';
 import { reasonOf } from '../../backup/files.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
@@ -14,7 +15,7 @@ import { jobTimeMs } from '../agreed-time.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
 import { dueKey, jobIds, type Reconciler, Unfinished } from '../jobs/job.ts';
 import { continuePass } from '../jobs/pass.ts';
-import { hostedTenants } from '../nodes/tenants.ts';
+import { nodeControlOf } from '../node-control.ts';
 import { parseRow } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -97,7 +98,7 @@ export const recheckReconciler: Reconciler = {
  */
 async function* recordsAfter(context: ControlContext, position: string) {
   const isSearching = position === '' || position.startsWith(hostedPrefix);
-  const ids = isSearching ? await hostedTenants(context.env) : [];
+  const ids = (isSearching && (await nodeControlOf(context.env)?.hostedTenants(context.env))) || [];
   for (const id of ids.filter(needsRecord))
     if (hostedPrefix + id > position) yield { position: hostedPrefix + id, task: deletedKey(id) };
   for (const [index, prefix] of prefixes.entries()) {

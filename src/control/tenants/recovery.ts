@@ -9,7 +9,6 @@
 
 import { systemTenant, type TenantId, withMetrics } from '../../common/protocol/member.ts';
 import { dateMs, steadyMs } from '../../common/runtime/clock.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { startDeadline } from '../../group/deadline.ts';
 import { type GroupStatus, groupStatus, newestOf, witnessesOf } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
@@ -86,7 +85,9 @@ export async function finishRecovery(
 
 async function finishRegistryRecovery(context: ControlContext): Promise<string> {
   // Cloudflare cannot list the tenants that the registry has lost, and routers keep their IDs until they report.
-  const redeploy = isSelfHosted(context.env) ? '' : ', and redeploy the Worker';
+  const redeploy = context.env.routing.hasWorkerLimits(context.env)
+    ? ', and redeploy the Worker'
+    : '';
   const warning = `the registry may have lost recent changes, so repeat any recent revocations and changes to tenants${redeploy}`;
   try {
     await requestRecheck(context);

@@ -12,7 +12,6 @@
  * See docs/decisions/names.md#terms for the terms closed and fence.
  */
 
-import { joinedNodes, nodeList } from '../../common/cluster/node-list.ts';
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';
 import { attentionReasons } from '../../common/protocol/responses/tenant.ts';
 import type { TenantUsage } from '../../common/reports/usage.ts';
@@ -22,6 +21,7 @@ import { hasLeader } from '../../group/leader.ts';
 import { refused } from '../../group/result.ts';
 import { isUnsaved, readBackupStatus } from '../backups/status.ts';
 import { failureKey, Unfinished } from '../jobs/job.ts';
+import { hasImposedSize, placerOf } from '../members/region-placer.ts';
 import { applySettings } from '../members/settings.ts';
 import {
   type ControlContext,
@@ -193,7 +193,7 @@ async function prepare(
 async function cancel(context: ControlContext, record: TenantRecord): Promise<void> {
   const tenant = { ...record.tenant, revision: record.tenant.revision + 2 };
   // A node may have joined while `default` was closed.
-  const followsNodes = tenant.name === defaultTenant && nodeList(context.env) !== null;
+  const followsNodes = hasImposedSize(context.env, tenant.name);
   const isResizing = record.isResizing || followsNodes;
   const open = { ...record, tenant, isResizing, due: firstDue(tenant), replacement: undefined };
   await tryStep(context, await writeRecord(context, record, open), finishChange);
@@ -276,12 +276,12 @@ function asHolder(
   const undeleted = asUndeleted(successor);
   // A client's If-Match for the old tenant must not match the new one.
   const revision = Math.max(undeleted.tenant.revision, record.tenant.revision + 1);
-  const nodes = record.tenant.name === defaultTenant ? nodeList(env) : null;
-  const size = nodes === null ? undeleted.tenant.size : joinedNodes(nodes).length;
+  const imposedSize = placerOf(env).imposedSize(env, record.tenant.name);
+  const size = imposedSize ?? undeleted.tenant.size;
   return {
     ...undeleted,
     tenant: { ...undeleted.tenant, revision, size, replaced },
-    isResizing: undeleted.isResizing || nodes !== null,
+    isResizing: undeleted.isResizing || imposedSize !== undefined,
     growsWithNodes: (undeleted.growsWithNodes || record.growsWithNodes) && size === 1,
   };
 }

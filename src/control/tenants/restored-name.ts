@@ -4,9 +4,11 @@
  *
  * See docs/decisions/names.md#terms for the terms holder, successor and retired.
  */
+
 import { configOf } from '../../common/settings/config.ts';
 import { Unfinished } from '../jobs/job.ts';
 import { applySettings } from '../members/settings.ts';
+import type { Outage } from '../node-control.ts';
 import {
   type ControlContext,
   RegistryConflict,
@@ -19,7 +21,7 @@ import { firstDue } from '../rows/records.ts';
 import { replaceableRecord } from './current.ts';
 import { TenantError } from './errors.ts';
 import type { Replaced } from './fence.ts';
-import type { Founding, Outage } from './founders.ts';
+import type { Founding } from './founders.ts';
 import { firstIdOf, rememberId } from './names.ts';
 import {
   checkAndRetireFirstId,

@@ -8,7 +8,6 @@
  */
 import { sleep, steadyMs } from '../../common/runtime/clock.ts';
 import { perIsolate } from '../../common/runtime/isolate.ts';
-import { isSelfHosted } from '../../common/settings/config.ts';
 import { RecentMap } from '../../common/util/recent-map.ts';
 import type { ControlEnv } from '../env.ts';
 
@@ -27,7 +26,7 @@ const pollMsMax = 100;
 const lookupsByKey = perIsolate(() => new RecentMap<string, Lookups>(1_000));
 
 export async function shareLookup<T>(env: ControlEnv, key: string, lookUp: () => Promise<T>) {
-  if (!isSelfHosted(env)) return lookUp();
+  if (env.routing.hasWorkerLimits(env)) return lookUp();
   const lookups = lookupsByKey().get(key) ?? { started: 0, startedMs: 0, finished: 0 };
   lookupsByKey().set(key, lookups);
   const earlier = lookups.started;

@@ -6,18 +6,18 @@
  * See docs/decisions/names.md#terms for the terms job and closed.
  */
 
-import { furtherSlots, nodeList } from '../../common/cluster/node-list.ts';
-import { defaultTenant } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
+import { furtherSlots } from '../../group/env.ts';
 import { agreedTime, jobTimeMs } from '../agreed-time.ts';
 import { markPurged } from '../backups/deleted.ts';
 import { saveGroups } from '../backups/groups.ts';
 import { finalBackupKey } from '../backups/status.ts';
+import { placesByRegion } from '../env.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
 import { dueKey, Paused, Unfinished } from '../jobs/job.ts';
 import { moveGroup } from '../members/group-move.ts';
 import { continueMove, isMoving, lacksReplicas, withMove } from '../members/move.ts';
-import { dropDepartedMembers } from '../members/roster.ts';
+import { placerOf } from '../members/region-placer.ts';
 import {
   applyRecord,
   applySettings,
@@ -118,11 +118,11 @@ async function resizeOnNodes(context: ControlContext, record: TenantRecord): Pro
   const { id, name, size, revision } = record.tenant;
   if (!(await moveGroup(context, id, { size, name }, revision)))
     throw new Paused(`the new members of ${id} are still copying its data`);
-  if (name === defaultTenant && nodeList(context.env)) await dropDepartedMembers(context, id);
+  await placerOf(context.env).roster?.afterResize(context, id, name);
 }
 
 function withNeededMove({ env }: ControlContext, record: TenantRecord): TenantRecord {
-  if (isMoving(record) || nodeList(env) !== null) return record;
+  if (isMoving(record) || !placesByRegion(env)) return record;
   if (!record.isResizing && !lacksReplicas(env, record)) return record;
   return { ...withMove(record, record, record.isResizing ? 'size' : 'replicas'), due: record.due };
 }
@@ -230,7 +230,7 @@ export async function finishPurge(context: ControlContext, initial: TenantRecord
   // An open group must not be missed, even if the slots that pointed to it were lost with their nodes.
   const slots = [
     ...(placement?.slots ?? []),
-    ...(isClosed(record) ? [] : furtherSlots(context.env)),
+    ...(isClosed(record) ? [] : furtherSlots(context.env, tenant.id)),
   ];
   await saveGroups(context, tenant);
   // The backups are marked as purged even if wiping fails, because the deployment may be lost before the last

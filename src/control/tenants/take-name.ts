@@ -5,7 +5,7 @@
  * See docs/decisions/names.md#terms for the terms predecessor, closed and retired.
  */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
+import { isCluster } from '../../group/env.ts';
 import { withPartOfDeadline } from '../jobs/budget.ts';
 import { Unfinished } from '../jobs/job.ts';
 import {
@@ -88,7 +88,7 @@ async function closePredecessor(context: ControlContext, { name, id }: Tenant): 
     });
   } catch (error) {
     if (!(error instanceof Unfinished)) throw error;
-    const nodes = nodeList(context.env) === null ? '' : 'replace their nodes and ';
+    const nodes = isCluster(context.env) ? 'replace their nodes and ' : '';
     throw new TenantError(
       'not-ready',
       `the name ${name} is not free yet, because the deletion of an earlier tenant has not reached its members (${error.message}); retry when they are back, or if they are lost for good, ${nodes}purge it with DELETE /admin/tenants/${name}?purge=1&id=${id}`,

@@ -19,9 +19,8 @@ import {
 import { configOf } from '../../common/settings/config.ts';
 import { groupStatus, isOpen, newestOf } from '../../group/status.ts';
 import { Unfinished } from '../jobs/job.ts';
-import { readGroupMove } from '../members/group-move.ts';
+import { readGroupMove, sizeToRecord } from '../members/group-move.ts';
 import { withGroupSettings } from '../members/settings.ts';
-import { sizeToRecord } from '../nodes/sizes.ts';
 import { type ControlContext, readFirstOf, readRow, tenantKey } from '../registry.ts';
 import { readAnyRecord, unwrittenRecord } from '../rows/implicit.ts';
 import { mayHaveLostTenants } from '../rows/outdated.ts';

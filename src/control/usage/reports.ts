@@ -4,7 +4,6 @@
  */
 
 import { tokensInUse } from '../../common/auth/expiring-tokens.ts';
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { assignedRegion } from '../../common/placement/location-hints.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import {
@@ -30,9 +29,11 @@ import { memberStatus } from '../../group/status.ts';
 import { missingFinalBackups } from '../backups/deleted.ts';
 import { backupStatusesOf, isUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
+import { placesByRegion } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
 import { withVoters } from '../members/manual.ts';
 import { withMove } from '../members/move.ts';
+import { nodeControlOf } from '../node-control.ts';
 import { hasReplicasIn } from '../placement.ts';
 import {
   type ControlContext,
@@ -45,12 +46,6 @@ import {
   tenantKey,
 } from '../registry.ts';
 import { alertsOf, type Reason } from '../rows/alerts.ts';
-import {
-  attentionReasonsOf,
-  outageReasonsOf,
-  reportedRegionRisk,
-  reportedRegions,
-} from '../rows/attention.ts';
 import { implicitRecordOf, implicitReportKey, mayBeImplicit } from '../rows/implicit.ts';
 import { lostChangeOf } from '../rows/outdated.ts';
 import {
@@ -64,6 +59,7 @@ import {
 import { writeRecord } from '../rows/records.ts';
 import { lastReport, reportsOf } from '../rows/reports.ts';
 import { usedKey } from '../rows/used.ts';
+import { attentionReasonsOf, reportedRegionRisk, reportedRegions } from './attention.ts';
 import { counterWrites, noWrites } from './daily.ts';
 import { registryFindsLeader } from './leader-check.ts';
 import { relistImplicit } from './relist.ts';
@@ -339,7 +335,7 @@ async function recordAfter(
   const isFromLeader = usage.index !== undefined && !usage.isFromFollower;
   if (!isFromLeader || due !== null) return record;
   // On a cluster, `default` gains and loses members with the nodes.
-  if (nodeList(env) !== null)
+  if (!placesByRegion(env))
     return isDefaultId(tenant.id) ? withVoters(context, record, voters) : record;
   const isOther =
     voters.length === tenant.size && voters.join() !== (previous && votersOf(previous).join());
@@ -362,7 +358,7 @@ function withRepair(env: ControlEnv, record: TenantRecord, usage: TenantUsage): 
   const { learners, isFromFollower } = usage;
   const isIdle = record.due === null && state !== 'creating' && votersOf(usage).length === size;
   if (!isIdle || learners === undefined || isFromFollower) return record;
-  if (replicas && nodeList(env) === null && !hasReplicasIn(replicas, learners))
+  if (replicas && placesByRegion(env) && !hasReplicasIn(replicas, learners))
     return withMove(record, record, 'replicas');
   const isOther = local_reads !== undefined && local_reads !== (usage.hasLocalReads ?? false);
   return isOther ? { ...record, due: dueKey(dateMs(), id) } : record;
@@ -402,7 +398,12 @@ export async function withUsage(
       usage,
       nowMs,
       unsaved.has(tenant.id) || isUnsaved(backupStatuses?.get(tenant.id)),
-      outageReasonsOf(context.env, record, usage, context.unreachableNodes),
+      nodeControlOf(context.env)?.outageReasons(
+        context.env,
+        record,
+        usage,
+        context.unreachableNodes ?? [],
+      ),
     );
     const attention = reasons.length > 0 ? { attention: reasons } : {};
     if (usage === undefined) return { ...tenant, ...attention };

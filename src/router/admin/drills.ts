@@ -2,7 +2,6 @@
 
 import * as v from 'valibot';
 import { folderOf } from '../../backup/saved.ts';
-import { nodeList } from '../../common/cluster/node-list.ts';
 import {
   type DrillAction,
   type DrillResult,
@@ -27,6 +26,7 @@ import {
 } from '../../control/tenants/scratch.ts';
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
+import { isCluster } from '../../group/env.ts';
 import { memberStub } from '../../group/post.ts';
 import type { RequestRuntime } from '../env.ts';
 import { restoreTenant } from '../rest/transfer/snapshot.ts';
@@ -48,7 +48,7 @@ export async function serveDrillStart(call: Call, like?: string): Promise<Respon
   refuseJwt(call);
   const { env } = call;
   const { name, id, size, replicas = [], local_reads = false } = await createScratch(call, like);
-  const local = nodeList(env) === null ? 'process' : 'cluster';
+  const local = isCluster(env) ? 'cluster' : 'process';
   const scratch: Scratch = {
     name,
     size,

@@ -3,13 +3,11 @@
  * contacted, except to learn its regions, or with `Prefer: discover` if the registry does not know it yet.
  */
 
-import { nodeList } from '../../common/cluster/node-list.ts';
-import { pingAllNodes } from '../../common/cluster/nodes.ts';
 import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import { tenantStates } from '../../common/protocol/responses/tenant.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { withOwnDeadline } from '../../control/jobs/budget.ts';
-import { searchNodes } from '../../control/nodes/discovery.ts';
+import { nodeControlOf } from '../../control/node-control.ts';
 import { type InvalidRow, ignoreInvalidRow } from '../../control/parse-row.ts';
 import { registryAttention } from '../../control/registry-attention.ts';
 import { readAnyRecord } from '../../control/rows/implicit.ts';
@@ -70,9 +68,10 @@ export const tenantsQuery = {
 
 /** An idle tenant does not notice that a node is down, so its report cannot show that. */
 async function withUnreachableNodes(call: Call): Promise<Call & UsageContext> {
-  if (nodeList(call.env) === null) return call;
+  const { nodes } = call.env.routing;
+  if (!nodes?.isCluster(call.env)) return call;
   // A node that hangs must leave time to read the registry.
-  return withTimeout(remainingMs(call.deadline) / 2, () => pingAllNodes(call.env)).then(
+  return withTimeout(remainingMs(call.deadline) / 2, () => nodes.ping(call.env)).then(
     ({ unreachable }) => ({ ...call, unreachableNodes: unreachable }),
     () => call,
   );
@@ -94,7 +93,8 @@ export async function listTenants(
   query: QueryOf<typeof tenantsQuery>,
 ): Promise<Response> {
   const discovers = original.request.headers.get('prefer') === 'discover';
-  if (discovers) for await (const _position of searchNodes(original));
+  const nodes = nodeControlOf(original.env);
+  if (discovers && nodes) for await (const _position of nodes.searchNodes(original));
   const call = await withUnreachableNodes(discovers ? withOwnDeadline(original) : original);
   if (query.sort !== null || query.attention) return overview(call, query);
   if (query.cursor?.includes('.')) throw new Refusal('bad-request', cursorMismatch);

@@ -4,6 +4,7 @@ import * as v from 'valibot';
 import type { Admin } from '../../common/protocol/responses/admin.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { planItemsMax, tenantPatch } from '../../common/settings/tenant-settings.ts';
+import { nodeControlOf } from '../../control/node-control.ts';
 import { InvalidRow } from '../../control/parse-row.ts';
 import { type Row, tenantKey } from '../../control/registry.ts';
 import { parseRecord } from '../../control/rows/record.ts';
@@ -88,7 +89,8 @@ async function check(call: Call, item: Item, row: Row | undefined): Promise<void
     const spec = validate(item.create, tenantBody);
     // On Cloudflare, the first request to an object fixes its location. A dry run therefore checks
     // for the data of an implicit tenant only if that data is likely to exist.
-    const findsData = env.NOTES !== undefined || configOf(env).openTenants || spec.adopt;
+    const findsData =
+      nodeControlOf(env)?.listsTenants(env) || configOf(env).openTenants || spec.adopt;
     await checkCreation(call, name, spec, findsData);
     return;
   }

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
-import { nodeList } from '../../common/cluster/node-list.ts';
 import { regionWarning } from '../../common/placement/location-hints.ts';
 import { regions, regionsProblem, size } from '../../common/settings/tenant-settings.ts';
+import { placesByRegion } from '../../control/env.ts';
 import { moveRegistry, registryPlacement } from '../../control/members/registry-move.ts';
 import { groupSize } from '../../group/env.ts';
 import { type Call, json } from '../routing/call.ts';
@@ -17,7 +17,7 @@ export async function serveRegistryMove(
   call: Call,
   patch: v.InferOutput<typeof registryPatch>,
 ): Promise<Response> {
-  if (nodeList(call.env) !== null)
+  if (!placesByRegion(call.env))
     throw new Refusal(
       'bad-request',
       'regions: a self-hosted deployment has none; the registry follows when you add or remove nodes',

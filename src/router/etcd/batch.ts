@@ -28,8 +28,6 @@ import { gatewayError, namedError } from './errors.ts';
 import { ProtobufPayload, protobufFormat } from './format.ts';
 import { type GatewayCall, readRequest } from './request.ts';
 
-export const batchPath = 'batch';
-
 /** The most calls that one request may have. */
 export const batchMax = 256;
 

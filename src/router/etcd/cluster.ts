@@ -11,21 +11,18 @@ import {
   fromBinary,
   type MessageShape,
 } from '@bufbuild/protobuf';
-import { nodeList, nodeOf } from '../../common/cluster/node-list.ts';
-import { clientUrlOf } from '../../common/cluster/nodes.ts';
-import { hasNodeUrl, parsePeerUrls, slotOfName } from '../../common/etcd/peer-urls.ts';
+import { slotOfName } from '../../common/etcd/peer-urls.ts';
 import { Cluster as ClusterService, type Member } from '../../common/gen/cluster_pb.js';
 import { type Cluster, ClusterSchema } from '../../common/gen/member_pb.js';
 import { maxRequestBytes } from '../../common/protocol/limits.ts';
-import { isDefaultId } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
-import { joiningNodes } from '../../control/nodes/health.ts';
-import { sendClusterRequest } from '../../control/nodes/member-calls.ts';
 import { type Deadline, isExpired } from '../../group/deadline.ts';
 import type { RequestKind } from '../../group/prepare.ts';
+import { sendToGroup } from '../../group/send.ts';
 import { requestUrl } from '../http/target.ts';
 import { namedError } from './errors.ts';
 import { encodedSize } from './json-message.ts';
+import { type ClusterResult, memberCallsOf } from './member-calls.ts';
 import { type GatewayCall, readRequest, respond } from './request.ts';
 
 /** The timeout of a membership change if the client sets no deadline. */
@@ -71,20 +68,19 @@ function service<Q extends DescMessage, R extends DescMessage>(
     const deadline = kind === 'write' ? changeDeadline(call.deadline) : call.deadline;
     if (isExpired(deadline)) return namedError('DeadlineExceeded');
     const op = { case: 'cluster', value: create(ClusterSchema, { request }) } as const;
-    const served = await sendClusterRequest(
-      { env, tenant, credentials, kind, op, deadline },
-      request,
-    );
+    const nodes = memberCallsOf(env);
+    const toGroup = { env, tenant, credentials, kind, op, deadline };
+    const served: ClusterResult = await (nodes?.send(toGroup, request) ?? sendToGroup(toGroup));
     if (!served.ok) return namedError(served.error, served.reason);
     const response = fromBinary(output, served.response);
     const { members = [] } = response as { members?: Member[] };
     const started = members.filter(({ name }) => name !== '');
-    const joining = await joiningAt(call);
+    // A node's name replaces the one that shows the slot.
+    const slots = new Map(started.map((member) => [member, slotOfName(member.name)]));
+    await nodes?.describe(env, tenant, started);
     await Promise.all(
-      started.map(async (member) => {
-        member.clientURLs = [await clientUrlOfMember(call, member)];
-        member.isLearner ||= joining.has(nodeOf(env, tenant, slotOfName(member.name)) ?? 0);
-        nameAfterNode(call, member);
+      [...slots].map(async ([member, slot]) => {
+        member.clientURLs = [await clientUrlOfSlot(call, slot)];
       }),
     );
     return respond(call, output, response as never);
@@ -95,36 +91,14 @@ function changeDeadline(deadline: Deadline): Deadline {
   return deadline.byClient ? deadline : { atMs: steadyMs() + changeTimeoutMs, byClient: false };
 }
 
-/**
- * A member of the default tenant represents its node, so it is reported as a learner until all
- * tenants have their voters on that node.
- */
-async function joiningAt({ env, tenant }: GatewayCall): Promise<ReadonlySet<number>> {
-  return isDefaultId(tenant) ? joiningNodes(env) : new Set();
-}
-
-/**
- * In a cluster, a member has the name and the peer URL of its node instead of `place-N`. A node that
- * joins finds the others by these URLs, which `etcdctl member add` prints.
- */
-function nameAfterNode({ env, tenant }: GatewayCall, member: Member): void {
-  const number = nodeOf(env, tenant, slotOfName(member.name));
-  const node = nodeList(env)?.nodes.find((candidate) => candidate.number === number);
-  if (node === undefined) return;
-  member.name = node.name || member.name;
-  const own = member.peerURLs.find((url) => hasNodeUrl([url], node.url)) ?? node.url;
-  const others = member.peerURLs.filter((url) => url !== own && !parsePeerUrls([url])?.place);
-  member.peerURLs = [own, ...others];
-}
-
 /** Each node of a cluster has its own URL. Otherwise all members share the URL of this request. */
-async function clientUrlOfMember(call: GatewayCall, { name }: Member): Promise<string> {
+async function clientUrlOfSlot(call: GatewayCall, slot: number): Promise<string> {
   const { env, tenant, site, request } = call;
   // A node's URL would lead to another tenant: it lacks the tenant's host, and gRPC ignores paths.
   if (site.namedBy === 'host' || (site.base !== '' && request.headers.has('quorate-client-url')))
     return urlOf(call);
-  const nodeUrl = await clientUrlOf(env, tenant, slotOfName(name));
-  return nodeUrl === '' ? urlOf(call) : nodeUrl + site.base;
+  const nodeUrl = await memberCallsOf(env)?.clientUrlOf(env, tenant, slot);
+  return nodeUrl ? nodeUrl + site.base : urlOf(call);
 }
 
 /**

@@ -4,7 +4,6 @@
  * 3.7.
  */
 
-import { slotsHere } from '../../common/cluster/node-list.ts';
 import { type Methods, type Rpc, rpcAt } from '../../common/etcd/rpcs.ts';
 import { Time } from '../../common/gen/calls_pb.js';
 import { GrpcCode } from '../../common/protocol/errors.ts';
@@ -31,7 +30,7 @@ import { type NamedSite, selectorOf } from '../http/path.ts';
 import { RequestMemory } from '../http/request-memory.ts';
 import { addUser, authenticate, changePassword } from './auth-service.ts';
 import { BadMessage } from './bad-message.ts';
-import { batchPath, batchSelectorOf, nextTenantOf, serveBatch } from './batch.ts';
+import { batchSelectorOf, nextTenantOf, serveBatch } from './batch.ts';
 import { serveBatchSocket } from './batch-socket.ts';
 import { serveCallSocket } from './call-socket.ts';
 import { clusterServices } from './cluster.ts';
@@ -40,6 +39,8 @@ import { gatewayError, messageTooLarge, namedError, streamRefusal } from './erro
 import type { Payload } from './format.ts';
 import { keepAlive } from './lease-keep-alive.ts';
 import { lock, unlock } from './lock.ts';
+import { memberCallsOf } from './member-calls.ts';
+import { batchPath } from './paths.ts';
 import { isSingleRequest, prepareRpc, type preparers } from './prepare.ts';
 import { rangeStream } from './range-stream.ts';
 import {
@@ -310,7 +311,8 @@ async function sendToAnyMember(
   const mayUseVia = via !== null && (isAboutMember || isReadOfKeys(prepared));
   // As in etcd, a cluster node responds for its own member. The group may no longer use that slot.
   const members = groupOf(tenant).hint?.slots ?? [];
-  const localSlots = via === null && isAboutMember ? slotsHere(env, tenant, members) : [];
+  const nodes = via === null && isAboutMember ? memberCallsOf(env) : undefined;
+  const localSlots = nodes?.slotsHere(env, tenant, members) ?? [];
   for (const slot of localSlots) {
     const localResult = await send(slot);
     if (localResult.ok) return localResult;

@@ -37,3 +37,6 @@ function cleaned(path: string): string {
   const hasTrailingSlash = kept.length > 0 && (last === '' || last === '.' || last === '..');
   return `/${kept.join('/')}${hasTrailingSlash ? '/' : ''}`;
 }
+
+/** The path below `/v3/` that serves several calls at once. */
+export const batchPath = 'batch';

@@ -1,16 +1,13 @@
-import { GrpcCode } from '../../common/protocol/errors.ts';
 import { recordMembership } from '../admin/record-membership.ts';
 import { restoreAsClient, restoreAsOperator } from '../admin/restore.ts';
 import { serveAdmin } from '../admin/table.ts';
 import { admit, notGranted, type RequestContext, type Serve } from '../admission.ts';
 import { serveChaos } from '../chaos.ts';
-import { gatewayError } from '../etcd/errors.ts';
-import { isGatewayPath, serveGateway } from '../etcd/gateway.ts';
 import { keepGoingIn } from '../http/keep-going.ts';
 import { skipBody } from '../http/upload.ts';
 import { serveMetrics } from '../metrics/metrics.ts';
 import { serveRest } from '../rest/serve.ts';
-import { adminCalls, etcdCalls, etcdSurface, restCalls } from '../surfaces.ts';
+import { adminCalls, etcdSurface, restCalls } from '../surfaces.ts';
 
 import { type AddRoute, authenticated, type PlainHandler, runtimeOf } from './handler.ts';
 
@@ -19,17 +16,10 @@ export type ServeUnrouted = (
   notFound: () => Response,
 ) => Response | Promise<Response>;
 
-export function addEtcdRoutes(route: AddRoute, otherwise: ServeUnrouted): void {
-  const gateway = authenticated(etcdCalls, (incoming, tenant) => {
-    const { request, env, site, presented } = incoming;
-    const rpc = site.path.slice(
-      site.path.startsWith('/v3beta') ? '/v3beta/'.length : '/v3/'.length,
-    );
-    if (isGatewayPath(rpc))
-      return serveGateway(request, env, tenant, site, rpc, runtimeOf(incoming), presented);
-    return otherwise(incoming, () => gatewayError(GrpcCode.NotFound, 'Not Found'));
-  });
-  for (const path of ['/v3/*', '/v3beta/*']) route(path, gateway);
+/** Adds the routes of an API that the core does not know. */
+export type AddApi = (route: AddRoute, otherwise: ServeUnrouted) => void;
+
+export function addMetricsRoute(route: AddRoute): void {
   route(
     '/metrics',
     authenticated(etcdSurface, ({ request, env, site, ctx }, tenant) =>

@@ -1,8 +1,10 @@
 import type { TenantId } from '../../common/protocol/member.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { warnOfLostData } from '../../control/backups/round.ts';
+import { nodeControlOf } from '../../control/node-control.ts';
 import { cachedIdOf, checkForDeletion } from '../../control/tenants/names.ts';
 import { anonymous, type Credentials } from '../../group/credentials.ts';
+import { isCluster } from '../../group/env.ts';
 import { isDeleted } from '../../group/group.ts';
 import { admit, type RequestContext, serveRequested, verifiedClaims } from '../admission.ts';
 import { certificateOf } from '../auth/certificates.ts';
@@ -62,7 +64,8 @@ export function addPublicRoutes(route: AddRoute): void {
     '/version',
     unauthenticated(({ request, env, ctx }) => {
       // `quorate serve` requests this path at startup, before any member has started.
-      if (env.NOTES && !configOf(env).nodes) ctx?.waitUntil(warnOfLostData(env));
+      if (nodeControlOf(env)?.listsTenants(env) && !isCluster(env))
+        ctx?.waitUntil(warnOfLostData(env));
       return serveVersion(request);
     }),
   );

@@ -18,7 +18,7 @@ import {
   parseBackupStatuses,
 } from '../../control/backups/status.ts';
 import { scheduleOf } from '../../control/backups/storage.ts';
-import { possibleImplicitTenants } from '../../control/nodes/discovery.ts';
+import { nodeControlOf } from '../../control/node-control.ts';
 import { ignoreInvalidRow, parseEach } from '../../control/parse-row.ts';
 import { type ControlContext, prefixEnd, RegistryError, scanRows } from '../../control/registry.ts';
 import {
@@ -26,10 +26,10 @@ import {
   registryReasonsOf,
   stalledForMs,
 } from '../../control/registry-attention.ts';
-import { attentionReasonsOf } from '../../control/rows/attention.ts';
 import { parseAnyRecord, readAnyRecord, scanAllRecords } from '../../control/rows/implicit.ts';
 import { retiredKey, type TenantRecord } from '../../control/rows/record.ts';
 import { reportsOf } from '../../control/rows/reports.ts';
+import { attentionReasonsOf } from '../../control/usage/attention.ts';
 import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import type { KeepAlive } from '../../group/env.ts';
 import type { RouterEnv } from '../env.ts';
@@ -151,7 +151,9 @@ async function read(context: ControlContext): Promise<Snapshot> {
 /** The tenants that have no record. The ID of such a tenant is its name. */
 async function implicitTenants(env: RouterEnv, { records, retired }: Snapshot): Promise<string[]> {
   const registered = new Set(records.map(({ tenant }) => tenant.name));
-  const implicit = configOf(env).openTenants ? await possibleImplicitTenants(env) : [];
+  const nodes = nodeControlOf(env);
+  const implicit =
+    nodes && configOf(env).openTenants ? await nodes.possibleImplicitTenants(env) : [];
   return [defaultTenant, ...implicit].filter((name) => !registered.has(name) && !retired.has(name));
 }
 

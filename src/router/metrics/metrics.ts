@@ -20,8 +20,8 @@ import type { RouterEnv } from '../env.ts';
 import { etcdHeaders, getOnly, plainText } from '../etcd/headers.ts';
 import { acceptsGzip } from '../http/accept.ts';
 import { rawQuery, type Site } from '../http/path.ts';
+import { nodeReportsOf } from '../node-reports.ts';
 import { memberMetrics } from './member-metrics.ts';
-import { nodeMetrics } from './node-metrics.ts';
 import { routerMetrics } from './router-metrics.ts';
 import { family, type Sample } from './text.ts';
 
@@ -38,7 +38,7 @@ export async function serveMetrics(
 ): Promise<Response> {
   if (request.method !== 'GET' && request.method !== 'HEAD') return getOnly();
   const target = new URLSearchParams(rawQuery(request.url)).get('place');
-  if (target === 'none') return metricsResponse(request, routerMetrics(tenant));
+  if (target === 'none') return metricsResponse(request, routerMetrics(env, tenant));
   const seesDeployment = isDefaultId(tenant) && !site.isConfined;
   if (target === 'tenants' && seesDeployment) {
     const text = await tenantMetrics(env).catch(ignoreRegistryError);
@@ -46,16 +46,18 @@ export async function serveMetrics(
       ? plainText('the tenant registry is unavailable\n', 503)
       : metricsResponse(request, text);
   }
-  if (target === 'node' && seesDeployment)
-    return env.SERVING_TIME
-      ? metricsResponse(request, await nodeMetrics(env, env.SERVING_TIME, keepGoing))
-      : plainText('place=node is available only under quorate serve\n', 400);
+  if (target === 'node' && seesDeployment) {
+    const text = await nodeReportsOf(env)?.metrics(env, keepGoing);
+    return text === undefined
+      ? plainText('place=node is available only under quorate serve\n', 400)
+      : metricsResponse(request, text);
+  }
   if (target === null) {
     const registryText = seesDeployment ? tenantMetrics(env).catch(ignoreRegistryError) : null;
     const groupText = await groupMetrics(env, tenant);
     return metricsResponse(
       request,
-      routerMetrics(tenant) + groupText + ((await registryText) ?? ''),
+      routerMetrics(env, tenant) + groupText + ((await registryText) ?? ''),
     );
   }
   if (!slotPattern.test(target))

@@ -38,7 +38,7 @@ export async function nodeMetrics(
   return (
     processText +
     nodes.text +
-    nodeRouterMetrics() +
+    nodeRouterMetrics(env) +
     loadMetrics(env, members) +
     memberMetrics(members) +
     clusterText

@@ -2,14 +2,16 @@
  * The metrics of this isolate's router. A deployment has many isolates, and any of them may serve a
  * scrape. The label `isolate` separates their series, so that no counter appears to decrease.
  */
-import { isDiskFull } from '../../common/cluster/disk.ts';
+
 import { rpcLabels } from '../../common/etcd/rpcs.ts';
 import { etcdSeries } from '../../common/etcd/version.ts';
 import { memoryBudget } from '../../common/memory/budget.ts';
 import type { TenantId } from '../../common/protocol/member.ts';
 import { spanCounts } from '../../common/tracing/otlp.ts';
 import { counters, requestCounts } from '../../group/counters.ts';
+import type { RouterEnv } from '../env.ts';
 import { countsOf, durationBounds, type RpcCounts, totalRpcCounts } from '../etcd/rpc-counts.ts';
+import { isDiskFull } from '../node-reports.ts';
 import { type Distribution, family, histogram, type Labels, type Sample } from './text.ts';
 
 let isolateName = '';
@@ -20,16 +22,16 @@ function isolate(): string {
   return isolateName;
 }
 
-export function routerMetrics(tenant: TenantId): string {
+export function routerMetrics(env: RouterEnv, tenant: TenantId): string {
   return (
-    isolateMetrics({ isolate: isolate() }) +
+    isolateMetrics(env, { isolate: isolate() }) +
     tenantRpcMetrics(tenant, { tenant, isolate: isolate() })
   );
 }
 
 /** A self-hosted node has one isolate. The calls of all tenants are summed, which keeps the series few. */
-export function nodeRouterMetrics(): string {
-  return isolateMetrics({}) + rpcMetrics(totalRpcCounts(), {});
+export function nodeRouterMetrics(env: RouterEnv): string {
+  return isolateMetrics(env, {}) + rpcMetrics(totalRpcCounts(), {});
 }
 
 const totals = [
@@ -43,7 +45,7 @@ const totals = [
   ['spans_dropped', 'Spans that could not be exported.', () => spanCounts.dropped],
 ] as const;
 
-function isolateMetrics(labels: Labels): string {
+function isolateMetrics(env: RouterEnv, labels: Labels): string {
   const requests = [...requestCounts()].map(([label, count]): Sample => {
     const [surface = '', status = ''] = label.split(' ');
     return [{ ...labels, surface, status }, count];
@@ -59,7 +61,7 @@ function isolateMetrics(labels: Labels): string {
       requests,
     ),
     family('quorate_router_disk_full', 'gauge', "1 if this node's disk is full.", [
-      [labels, isDiskFull() ? 1 : 0],
+      [labels, isDiskFull(env) ? 1 : 0],
     ]),
     memoryMetrics(labels),
     ...totals.map(([name, help, read]) =>

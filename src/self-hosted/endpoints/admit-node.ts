@@ -6,6 +6,7 @@
  */
 
 import { equalBytes } from '../../common/auth/constant-time.ts';
+import type { NodesEnv } from '../../common/cluster/nodes.ts';
 import { proofRefusal, proofTimeoutMs } from '../../common/cluster/url-proof.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
@@ -77,7 +78,7 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
   }
 }
 
-function fetchJson({ NETWORK }: RouterEnv, url: string): Promise<unknown> {
+function fetchJson({ NETWORK }: NodesEnv, url: string): Promise<unknown> {
   return abortAfter(proofTimeoutMs, async (signal) => {
     const response = await NETWORK?.fetch(url, { method: 'POST', redirect: 'manual', signal });
     return response?.json();

@@ -1,7 +1,9 @@
-/** The routing of a standalone server, or of a node of a cluster. */
+/** How the group client reaches members from a standalone server, or from a node of a cluster. */
 
+import { isDiskFull } from '../../common/cluster/disk.ts';
 import * as cluster from '../../common/cluster/node-list.ts';
 import type { NodesEnv } from '../../common/cluster/nodes.ts';
+import { pingAllNodes } from '../../common/cluster/nodes.ts';
 import { isDefaultId, systemTenant } from '../../common/protocol/member.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
@@ -20,8 +22,9 @@ import * as connections from './node-connections.ts';
 /** The requests of a socket share a timer and stubs, which both belong to the socket's invocation. */
 const socketStubs = new WeakMap<RequestTimer, ReusedStubs>();
 
-export const nodeRouting: Routing<GroupEnv & NodesEnv> = {
+export const groupRouting: Routing<GroupEnv & NodesEnv> = {
   hasRegions: () => false,
+  hasWorkerLimits: () => false,
   groupSize,
   stub: (to, hint, isWatch) =>
     connections.limitedStub(stubOf(to.env, to.tenant, to.slot, hint, true, to.stubs), to, isWatch),
@@ -32,6 +35,9 @@ export const nodeRouting: Routing<GroupEnv & NodesEnv> = {
   },
   nodes: {
     isCluster: (env) => cluster.nodeList(env) !== null,
+    haveChanged: cluster.haveNodesChanged,
+    hasOwnClock: (env) => env.SERVING_TIME !== undefined && cluster.nodeList(env) !== null,
+    ping: pingAllNodes,
     topologyOf,
     isCutOff,
     cannotReachLeader,
@@ -45,6 +51,7 @@ export const nodeRouting: Routing<GroupEnv & NodesEnv> = {
     refusals: () => gate().refusals(),
   },
   disk: {
+    isFull: () => isDiskFull(),
     blocks: isBlockedByDisk,
     explainFailure: (request, result) =>
       request.env.DATA_FILES ? attributeToFullDisk(request, result) : result,

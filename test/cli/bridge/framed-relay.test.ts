@@ -1,4 +1,3 @@
-/** The relay's end of the frames, with a scripted router. */
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -7,9 +6,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { WebSocketServer } from 'ws';
+import { unlimitedFiles as files } from '../../../cli/bridge/common/local-server.ts';
 import { relayFramed } from '../../../cli/bridge/http/framed-relay.ts';
 import { Connections } from '../../../cli/bridge/listener/connections.ts';
-import { unlimitedFiles as files } from '../../../cli/serving/open-files.ts';
 import {
   decodeFrame,
   encodeFrame,

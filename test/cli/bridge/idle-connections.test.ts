@@ -1,14 +1,16 @@
 /** Bursts of different requests share the connections to workerd, whose files are limited. */
+
 import { EventEmitter, once } from 'node:events';
 import { type ClientRequest, createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
+import type { FileUse } from '../../../cli/bridge/common/local-server.ts';
 import { agentsFor, forward } from '../../../cli/bridge/http/relay.ts';
 import { Endpoint } from '../../../cli/bridge/upstream/endpoint.ts';
 import type { Target } from '../../../cli/bridge/upstream/types.ts';
-import { type FileUse, OpenFiles } from '../../../cli/serving/open-files.ts';
+import { OpenFiles } from '../../../cli/serving/open-files.ts';
 import { NoFiles } from '../../../src/common/protocol/not-sent.ts';
 
 const burstSize = 50;

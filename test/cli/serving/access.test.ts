@@ -1,10 +1,11 @@
 /** A server is open only where its operator plainly meant that. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { decideAccess, type Listeners } from '../../../cli/serve/access.ts';
-import { prefixedVariables } from '../../../cli/settings.ts';
+import { prefixedVariables } from '../../../cli/serving/environment.ts';
 import { devVariables, savedAccess } from '../../../scripts/dev/variables.ts';
 
 const at = (host: string, isSecure = false) => ({ host, port: 1, isSecure });

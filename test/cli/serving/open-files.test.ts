@@ -1,7 +1,9 @@
 /** Which connections a node admits, by the files that its workerd has open. */
+
 import { EventEmitter } from 'node:events';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { type FileUse, OpenFiles } from '../../../cli/serving/open-files.ts';
+import type { FileUse } from '../../../cli/bridge/common/local-server.ts';
+import { OpenFiles } from '../../../cli/serving/open-files.ts';
 
 /** workerd opens `filesEach` for a connection, but only once it has accepted it. */
 async function nodeWith(otherFiles: number, filesEach = 2) {

@@ -104,14 +104,14 @@ export const deploymentMutants: readonly Mutant[] = [
   },
   {
     bug: 'with lost nodes, a purge ignores a node that is down',
-    within: 'wipeAllCopies',
+    within: 'withListedCopies',
     find: 'listed[at] === null',
     replace: 'false',
     foundBy: 'purge of a forgotten member',
   },
   {
     bug: 'with lost nodes, a purge only follows pointers',
-    within: 'wipeAllCopies',
+    within: 'withListedCopies',
     find: 'slots ?? []',
     replace: '[]',
     foundBy: 'purge of a forgotten member',
@@ -153,8 +153,8 @@ export const deploymentMutants: readonly Mutant[] = [
   },
   {
     bug: 'with lost nodes, a shrink on Cloudflare keeps the dead member',
-    within: 'planVoters',
-    find: 'ranksHealth && isFailing(view.status, slot)',
+    within: 'chooseRegionVoters',
+    find: 'ranksHealth && isFailing(status, slot)',
     replace: 'false',
     foundBy: 'a shrink on Cloudflare drops the member that is down',
   },
@@ -174,7 +174,7 @@ export const deploymentMutants: readonly Mutant[] = [
   },
   {
     bug: 'with lost nodes, a restored tenant keeps one copy until the node returns',
-    within: 'planVoters',
+    within: 'chooseOnNodes',
     find: 'target.skipsDownNodes &&',
     replace: 'false &&',
     foundBy: 'works while one of three nodes is down',

@@ -3,8 +3,8 @@
 import { env } from 'cloudflare:test';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { beforeAll, expect, it } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
+import { createRouter } from '../../support/router.ts';
 import { routing } from '../../support/routing.ts';
 
 const app = createRouter();

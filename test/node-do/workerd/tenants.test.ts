@@ -13,9 +13,9 @@ import { commit, tenantKey } from '../../../src/control/registry.ts';
 import { serializeRecord, type TenantRecord } from '../../../src/control/rows/record.ts';
 import { firstIdOf } from '../../../src/control/tenants/names.ts';
 import { startDeadline } from '../../../src/group/deadline.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { crashingAfter } from '../../support/crashing-env.ts';
+import { createRouter } from '../../support/router.ts';
 import { routing } from '../../support/routing.ts';
 import { waits } from '../../support/waits.ts';
 

@@ -2,6 +2,7 @@
  * In a deployment that requires a token, users can log in without API_TOKEN, and made-up names and
  * credentials cost almost nothing.
  */
+
 import { create, toBinary } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
@@ -10,10 +11,10 @@ import { AuthenticateResponseSchema } from '../../../src/common/gen/rpc_pb.js';
 import { SealedClaimsSchema } from '../../../src/common/gen/tenant_pb.js';
 import { systemTenant } from '../../../src/common/protocol/member.ts';
 import { signToken } from '../../../src/kv/state/auth/tokens.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { hashPassword } from '../../../src/router/auth/passwords.ts';
 import { type AdminClient, ManualFleet } from '../../sim/manual-fleet.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { failure, respondWith } from '../support/members.ts';
 
 const app = createRouter();

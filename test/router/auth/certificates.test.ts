@@ -2,16 +2,17 @@
  * The access that a client certificate grants, once a bridge with --client-cert-tenant has reported
  * it.
  */
+
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import {
   certificateHeader,
   certificateHeaderValue,
   encodeSubject,
 } from '../../../src/common/auth/client-certificate.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { ManualFleet } from '../../sim/manual-fleet.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 
 beforeEach(() => void vi.spyOn(console, 'warn').mockImplementation(() => {}));
 

@@ -2,6 +2,7 @@
  * How the router handles members' replies during a snapshot or restore: retries, failures and the
  * /v1 responses.
  */
+
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { callBytes, framesOf, SnapshotWriter } from '../../../src/backup/format.ts';
@@ -14,7 +15,7 @@ import {
   RestoreRequestSchema,
 } from '../../../src/common/gen/backup_pb.js';
 import { maxQuotaBytes } from '../../../src/common/protocol/limits.ts';
-import { createRouter } from '../../../src/router/app.ts';
+import { createRouter } from '../../support/router.ts';
 import {
   type FakeMembers,
   failure,

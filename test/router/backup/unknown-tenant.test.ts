@@ -1,8 +1,9 @@
 // @module-tag long
 /** With OPEN_TENANTS, a backup of a misspelled tenant fails, and creates none. */
+
 import { expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { ManualFleet } from '../../sim/manual-fleet.ts';
+import { createRouter } from '../../support/router.ts';
 
 const app = createRouter();
 const backups = [

@@ -1,6 +1,7 @@
 /** Validation of the Host header. */
+
 import { expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
+import { createRouter } from '../../support/router.ts';
 import { fakeMembers, useColdIsolate } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

@@ -1,7 +1,8 @@
 /** etcd's Lock and Election services: ownership, the order of waiters, and cancellation. */
+
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { bytes, del, grant, put, revoke, set, text } from '../../kv/support.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from '../watch/group.ts';
 
 const app = createRouter();

@@ -2,9 +2,10 @@
  * A call that has timed out leaves the queue late, when another call with the same lease already
  * uses its position.
  */
+
 import { beforeEach, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { grant } from '../../kv/support.ts';
+import { createRouter } from '../../support/router.ts';
 import { delay } from '../support/members.ts';
 import { Group } from '../watch/group.ts';
 

@@ -5,8 +5,8 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { anonymous } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { bytes, del, revoke, set } from '../../kv/support.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from '../watch/group.ts';
 
 const app = createRouter();

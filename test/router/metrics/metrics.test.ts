@@ -2,6 +2,7 @@
  * GET /metrics is valid Prometheus text, reports only known values, and calls only the requested
  * members.
  */
+
 import { beforeEach, describe, expect, test } from 'vitest';
 import type {
   MemberMetrics,
@@ -10,10 +11,10 @@ import type {
 } from '../../../src/common/protocol/member.ts';
 import { parseMemberName } from '../../../src/common/protocol/member.ts';
 import { newCounters } from '../../../src/node-do/counters.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { family } from '../../../src/router/metrics/text.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { readMetrics, sampleValue } from '../../support/prometheus.ts';
+import { createRouter } from '../../support/router.ts';
 import { failure, fakeMembers, type Script, success } from '../support/members.ts';
 import { memberOf as member } from '../support/metrics.ts';
 

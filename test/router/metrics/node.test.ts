@@ -1,17 +1,18 @@
 /** GET /metrics?place=node covers all tenants, counts nothing twice, and wakes no member. */
+
 import { describe, expect, it } from 'vitest';
 import { systemTenant } from '../../../src/common/protocol/member.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import type { RouterEnv } from '../../../src/router/env.ts';
 import { ManualFleet } from '../../sim/manual-fleet.ts';
 import { beginIsolate } from '../../support/isolate.ts';
 import { readMetrics } from '../../support/prometheus.ts';
+import { createRouter } from '../../support/router.ts';
+import type { AnyEnv } from '../../support/routing.ts';
 
 const app = createRouter();
 const path = '/metrics?place=node';
 const SERVING_TIME = { fetch: async () => new Response('') } as never;
 
-async function start(names: readonly string[], vars: Partial<RouterEnv> = {}) {
+async function start(names: readonly string[], vars: Partial<AnyEnv> = {}) {
   const fleet = new ManualFleet({ SERVING_TIME, ...vars }, { groups: { hasGauges: true } });
   const admin = fleet.client();
   const ids = new Map<string, string>();

@@ -1,8 +1,9 @@
 /** A transaction must say what happens to its other writes if an increment would pass its limit. */
 // biome-ignore-all lint/suspicious/noThenProperty: the field's name in the API
+
 import { beforeEach, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from '../watch/group.ts';
 
 const app = createRouter();

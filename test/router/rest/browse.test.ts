@@ -1,8 +1,9 @@
 /** List options for browsing keys: value previews, sizes, counts and search. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { bytes, del, put, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { type FakeMembers, fakeMembers } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

@@ -1,8 +1,9 @@
 /** No write ignores If-Match or If-None-Match. */
+
 import { expect, test } from 'vitest';
 import { adminRoutes } from '../../../src/router/admin/table.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { routes } from '../../../src/router/rest/table.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from '../watch/group.ts';
 
 test.each(['if-match', 'if-none-match'] as const)(

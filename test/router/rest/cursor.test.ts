@@ -1,7 +1,8 @@
 /** Paging through lists whose keys are too long for a header. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { type FakeMembers, fakeMembers } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

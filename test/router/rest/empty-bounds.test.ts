@@ -1,8 +1,9 @@
 /** An unset variable in a prefix or start must not delete or revert every key. */
 // biome-ignore-all lint/suspicious/noThenProperty: the field's name in the API
+
 import { beforeEach, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from '../watch/group.ts';
 
 const app = createRouter();

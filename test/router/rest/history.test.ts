@@ -1,10 +1,11 @@
 /** History on /v1: listing changes, reading by timestamp, and reverting. */
+
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { historyRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../../src/node-do/platform.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { bytes, compact, del, put, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { type FakeMembers, fakeMembers } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

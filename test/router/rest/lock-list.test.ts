@@ -1,8 +1,9 @@
 /** GET /v1/locks and GET /v1/leases: contents, paging and permissions. */
+
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { bytes, compact, grant, put, revoke, set } from '../../kv/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { type FakeMembers, fakeMembers } from '../support/members.ts';
 import { RealLeader, useFrozenClock } from '../support/real-leader.ts';
 

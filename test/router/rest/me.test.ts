@@ -1,9 +1,10 @@
 /** GET /v1/me returns the caller's identity and permissions. */
+
 import { beforeEach, expect, test } from 'vitest';
 import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
-import { createRouter } from '../../../src/router/app.ts';
 import { addRole, addUser, allow, enable, grantRole } from '../../kv/auth/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { type FakeMembers, fakeMembers } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

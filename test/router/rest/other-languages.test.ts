@@ -1,14 +1,15 @@
 /** Requests as Python, PowerShell, Go and Java write them. */
+
 import * as v from 'valibot';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { adminRoutes } from '../../../src/router/admin/table.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { schemaOf } from '../../../src/router/openapi/fields.ts';
 import { preferredWait } from '../../../src/router/rest/keys/long-poll.ts';
 import { routes } from '../../../src/router/rest/table.ts';
 import { readQuery } from '../../../src/router/routing/params.ts';
 import { simulated } from '../../client/simulated.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from '../watch/group.ts';
 
 const app = createRouter();

@@ -1,7 +1,8 @@
 /** Requests to /v1 and /v3 in the forms that HTTP libraries, shells and editors produce. */
+
 import { beforeEach, describe, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import { rawPath, rawQuery } from '../../../src/router/http/path.ts';
+import { createRouter } from '../../support/router.ts';
 import { type FakeMembers, fakeMembers, isolateWithLeader } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

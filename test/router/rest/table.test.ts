@@ -1,9 +1,10 @@
 /** The route table describes exactly what /v1 serves. */
+
 import * as v from 'valibot';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { createRouter } from '../../../src/router/app.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { routes } from '../../../src/router/rest/table.ts';
+import { createRouter } from '../../support/router.ts';
 import { withReports } from '../support/reports.ts';
 import { nameOf, sampleOf, setup } from '../support/route-samples.ts';
 import { Group } from '../watch/group.ts';

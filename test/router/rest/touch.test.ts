@@ -1,12 +1,13 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of a transaction's body; nobody awaits it.
 /** A touch also renews the key that holds Workers KV's metadata, which may not fit, or be granted. */
+
 import { beforeEach, expect, test } from 'vitest';
 import { kvNamespace } from '../../../client/entries/kv.ts';
 import { connect } from '../../../client/index.ts';
 import { Permission_Type as Type } from '../../../src/common/gen/auth_pb.js';
-import { createRouter } from '../../../src/router/app.ts';
 import { addRole, addUser, allow, enable, grantRole } from '../../kv/auth/support.ts';
 import { beginIsolate } from '../../support/isolate.ts';
+import { createRouter } from '../../support/router.ts';
 import { failure, fakeMembers, type Script } from '../support/members.ts';
 import { RealLeader } from '../support/real-leader.ts';
 

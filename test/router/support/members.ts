@@ -2,7 +2,7 @@
  * A fake namespace of members, scripted per test: each member is a function from a decoded request
  * to a reply. The fake records every request, so that a test can also assert what was not sent.
  */
-import { routing } from '../../support/routing.ts';
+import { type AnyEnv, routing } from '../../support/routing.ts';
 import '../../support/fixed-length-stream.ts';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, vi } from 'vitest';
@@ -75,7 +75,7 @@ export function isolateWithLeader(slot: number): void {
 export type Script = (sent: SentRequest) => MemberReply | Promise<MemberReply>;
 
 export interface FakeMembers {
-  readonly env: RouterEnv;
+  readonly env: AnyEnv;
   readonly sent: SentRequest[];
   /** The commands that were sent again although a member may have accepted them. */
   readonly resentCommands: SentRequest[];

@@ -1,8 +1,9 @@
 /** GET /v1/watch as server-sent events and as NDJSON, and long polling. */
+
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { memoryBudget } from '../../../src/common/memory/budget.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { bytes, compact, del, set, txn } from '../../kv/support.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from './group.ts';
 
 const app = createRouter();

@@ -12,10 +12,10 @@ import {
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { anonymous } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
-import { createRouter } from '../../../src/router/app.ts';
 import { notifyEveryMs, notifyHeader } from '../../../src/router/etcd/watch-interval.ts';
 import { EtcdWatchStream } from '../../../src/watch/etcd-stream.ts';
 import { bytes, del, set } from '../../kv/support.ts';
+import { createRouter } from '../../support/router.ts';
 import { Group } from './group.ts';
 
 const app = createRouter();

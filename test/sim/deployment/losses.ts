@@ -2,10 +2,11 @@
  * The histories of `--nodes`, in which nodes stay down and an operator has to act. Each checks the cluster while its
  * nodes are still down, and ends with all listed nodes running.
  */
+
 import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/common/cluster/node-list.ts';
 import { foundingSlots, informedSlotsMin } from '../../../src/common/protocol/limits.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../../src/common/protocol/member.ts';
-import { desiredVoters } from '../../../src/control/placement.ts';
+import { desiredVoters } from '../../../src/control/nodes/voters.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
 import { beginRebuild, finishRebuild } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';

@@ -44,14 +44,15 @@ import type { Platform, Reports } from '../../../src/node-do/platform.ts';
 import { cloudflareServices, type NodeServices } from '../../../src/node-do/slot/hosting.ts';
 import type { SlotState } from '../../../src/node-do/slot/state.ts';
 import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
-import { createRouter } from '../../../src/router/app.ts';
-import type { RouterEnv, RouterOptions } from '../../../src/router/env.ts';
+import type { RouterOptions } from '../../../src/router/env.ts';
 import { exchangeTasks } from '../../../src/router/procedures/exchange.ts';
 import { serveProcedure } from '../../../src/router/procedures/route.ts';
 import { rebuildState } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import { nodeHosting } from '../../../src/self-hosted/member/hosting.ts';
-import { nodeRouting } from '../../../src/self-hosted/routing/routing.ts';
+import { nodeRouting } from '../../../src/self-hosted/node-routing.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
+import { createRouter } from '../../support/router.ts';
+import type { AnyEnv } from '../../support/routing.ts';
 import type { Cluster, ClusterOptions, Instance, Traffic } from '../cluster.ts';
 import { snapshotTuning } from '../damage.ts';
 import { Bucket, Deployment, minute } from '../disaster.ts';
@@ -278,7 +279,7 @@ export class Sites extends Deployment {
     route: Route,
     options?: RouterOptions,
   ): Promise<Response | null> {
-    const serve = async (env: RouterEnv) =>
+    const serve = async (env: AnyEnv) =>
       embeddedCall(request, env, options) ?? app.fetch(request, env, undefined, options);
     return this.inRouter(site, serve, route);
   }
@@ -293,7 +294,7 @@ export class Sites extends Deployment {
 
   async inRouter<T>(
     site: number,
-    work: (env: RouterEnv) => Promise<T>,
+    work: (env: AnyEnv) => Promise<T>,
     route = new Route(),
   ): Promise<T | null> {
     if (this.down.has(site)) return null;
@@ -308,7 +309,7 @@ export class Sites extends Deployment {
     const stale = this.staleLists.get(site);
     return Promise.race([
       process.crash.promise,
-      running.run(process, work, { ...env, ...stale, route } as RouterEnv),
+      running.run(process, work, { ...env, ...stale, route } as AnyEnv),
     ]);
   }
 
@@ -393,7 +394,7 @@ export class Sites extends Deployment {
         (send) => group.throughGate(instance, send),
       ),
       ...bucketsOf(this.envOf(instance, id)),
-    } as RouterEnv;
+    } as AnyEnv;
     // A node is one process. On Cloudflare, a member need not share an isolate with anything.
     const isolate = this.layout.nodes > 0 ? this.processAt(site) : new Isolate();
     const run = <T>(work: () => T) => running.run(isolate, work);
@@ -425,7 +426,7 @@ export class Sites extends Deployment {
   private servicesOf(
     tenant: TenantId,
     instance: Instance,
-    env: RouterEnv,
+    env: AnyEnv,
     control: MemberControl,
     run: <T>(work: () => T) => T,
   ): Services {
@@ -460,14 +461,14 @@ export class Sites extends Deployment {
   }
 
   /** The gate matters only for the depth of calls, which has no limit between nodes. */
-  private envAt(site: number, caller: () => InvocationMeter | null, gate?: Gate): RouterEnv {
+  private envAt(site: number, caller: () => InvocationMeter | null, gate?: Gate): AnyEnv {
     const env = this.envFor(caller, -site, this.layout.nodes === 0 ? gate : undefined);
     if (this.layout.nodes === 0)
       return {
         ...env,
         ...bucketsOf(env),
         routerRegion: regions[site - 1]?.replace('apac', 'apac-se'),
-      } as RouterEnv;
+      } as AnyEnv;
     const fetch = (url: string, init: RequestInit = {}) => {
       const headers = new Headers(init.headers);
       const to = Number(headers.get(nodeHeaders.node));
@@ -487,7 +488,7 @@ export class Sites extends Deployment {
       if (id) return new Response(null, { status: this.hostedAt(site).has(id) ? 200 : 404 });
       return Response.json([...this.hostedAt(site)].map((name) => ({ name })));
     };
-    return { ...env, NODE: String(site), NETWORK: { fetch }, NOTES: { fetch: notes } } as RouterEnv;
+    return { ...env, NODE: String(site), NETWORK: { fetch }, NOTES: { fetch: notes } } as AnyEnv;
   }
 
   /** A real node also has notes for tombstones, but only those of slots with data may be relied on. */
@@ -558,7 +559,7 @@ export class Sites extends Deployment {
 }
 
 /** One bucket serves the jurisdiction too. */
-const bucketsOf = ({ BACKUPS }: RouterEnv) => ({ BACKUPS, BACKUPS_EU: BACKUPS });
+const bucketsOf = ({ BACKUPS }: AnyEnv) => ({ BACKUPS, BACKUPS_EU: BACKUPS });
 
 export const peerUrlOf = (node: number) => `http://n${node}:2380`;
 
@@ -566,7 +567,7 @@ const listVars = (list: NodeList): ListEnv => ({ NODES: JSON.stringify(list), li
 
 const servingSince = 1;
 
-function hostingVars(count: number): Partial<RouterEnv> {
+function hostingVars(count: number): Partial<AnyEnv> {
   if (count === 0) return { routing: cloudflareRouting };
   const numbers = Array.from({ length: count }, (_, at) => at + 1);
   const ring = numbers.map((node) => ({ node, since: 1 }));
@@ -582,7 +583,7 @@ function hostingVars(count: number): Partial<RouterEnv> {
 /** Stands in for the embedded store, which alone has these routes. Unless `options` has the tenant's ID, that must be its name. */
 function embeddedCall(
   request: Request,
-  env: RouterEnv,
+  env: AnyEnv,
   options: RouterOptions | undefined,
 ): Promise<Response> | undefined {
   const [, name, path = '', query = ''] =

@@ -121,3 +121,5 @@ export const tenantSchema = v.strictObject({
   origin: v.optional(v.strictObject(originEntries)),
 });
 export type Tenant = v.InferOutput<typeof tenantSchema>;
+
+export type AttentionReason = (typeof attentionReasons)[number];

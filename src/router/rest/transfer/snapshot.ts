@@ -9,14 +9,10 @@ import { foundingSlots } from '../../../common/protocol/limits.ts';
 import { spelled } from '../../../common/settings/variable-names.ts';
 import type { PointInTime } from '../../../common/util/parse-time.ts';
 import { awaitVoters, expectedVoters, growRestored } from '../../../control/members/restored.ts';
+import type { Outage } from '../../../control/node-control.ts';
 import type { Founders } from '../../../control/rows/record.ts';
 import { type Replaced, revisionAbove } from '../../../control/tenants/fence.ts';
-import {
-  founderLostReason,
-  type Outage,
-  reachableSize,
-  receiverOf,
-} from '../../../control/tenants/founders.ts';
+import { founderLostReason, reachableSize, receiverOf } from '../../../control/tenants/founders.ts';
 import { missingMembers } from '../../../control/tenants/outage.ts';
 import { TimeIsUp } from '../../../group/deadline.ts';
 import { groupSize, type KeepAlive } from '../../../group/env.ts';

@@ -16,13 +16,13 @@ import {
 } from '../../../common/protocol/member.ts';
 import type { ControlEnv } from '../../../control/env.ts';
 import { Unfinished } from '../../../control/jobs/job.ts';
-import { dropUnjoinedMembers } from '../../../control/members/roster.ts';
+import { dropUnjoinedMembers } from '../../../control/nodes/roster.ts';
 import { rememberSize } from '../../../control/nodes/sizes.ts';
+import type { SizeSource } from '../../../control/nodes/wanted-voters.ts';
 import type { ControlContext } from '../../../control/registry.ts';
 import { readAnyRecord } from '../../../control/rows/implicit.ts';
 import { compare } from '../../../control/rows/outdated.ts';
 import { hasServed } from '../../../control/rows/record.ts';
-import type { SizeSource } from '../../../control/rows/wanted-voters.ts';
 import { asIfCreated } from '../../../control/tenants/missed.ts';
 import { finishRecovery, prepareRecovery } from '../../../control/tenants/recovery.ts';
 import { dismissSurvivors } from '../../../control/tenants/survivors.ts';

@@ -3,13 +3,7 @@
  * and with OPEN_TENANTS they take any name for one. Tombstones cannot stop them: a name in a jurisdiction has none,
  * and a node that leaves the cluster takes its tombstones with it.
  */
-import {
-  furtherSlots,
-  haveNodesChanged,
-  isOnRemovedNode,
-  onePerNode,
-} from '../../common/cluster/node-list.ts';
-import { foundingSlots } from '../../common/protocol/limits.ts';
+
 import {
   defaultTenant,
   type FoundingVerdict,
@@ -17,7 +11,7 @@ import {
   type TenantId,
   tenantPattern,
 } from '../../common/protocol/member.ts';
-import { queryTransitively } from '../../group/status.ts';
+import { haveNodesChanged } from '../../group/env.ts';
 import { duePrefix, Unfinished } from '../jobs/job.ts';
 import { wipeSlots } from '../members/slots.ts';
 import {
@@ -35,26 +29,6 @@ import { readTenantRestore } from '../rows/tenant-restore.ts';
 
 /** `forgotten` is like `gone`, but the ID can never return, so its slots should have tombstones. */
 type Standing = FoundingVerdict | 'forgotten';
-
-/** Replaces the tombstones that have left with their nodes. Throws Unfinished and RegistryError. */
-export async function renewTombstones(context: ControlContext, id: TenantId): Promise<void> {
-  if ((await standingOf(context, id)) === 'forgotten') await writeTombstones(context, id);
-}
-
-/**
- * Routers look up a name's holder only after they have found a tombstone of its purged first tenant. A rebuild
- * leaves the founding slots on too few nodes for that. Throws like `renewTombstones`.
- */
-export async function spreadTombstones(context: ControlContext, { tenant }: TenantRecord) {
-  const { env } = context;
-  const id = tenant.name as TenantId;
-  if (id === tenant.id || onePerNode(env, id, foundingSlots).length >= 3) return;
-  if ((await standingOf(context, id)) !== 'forgotten') return;
-  const slots = await queryTransitively(env, id, [...foundingSlots, ...furtherSlots(env)], {});
-  // A missing record is no reason to erase a copy.
-  if (slots.every((slot) => ('born' in slot ? !slot.born : isOnRemovedNode(env, id, slot.place))))
-    await writeTombstones(context, id, furtherSlots(env));
-}
 
 export async function writeTombstones(
   context: ControlContext,

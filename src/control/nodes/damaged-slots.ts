@@ -1,28 +1,18 @@
 /**
- * Finds the slots for the successors of damaged members (docs/decisions/damage.md). A successor takes another
+ * Finds the slots for the successors of damaged members on a cluster (docs/decisions/damage.md). A successor takes another
  * slot if it can, so that the damaged copy stays as it is. The membership loop does the rest.
  */
+
 import * as v from 'valibot';
-import { nodeList, nodeOf, spareSlotsAt, suffixOf } from '../../common/cluster/node-list.ts';
+import { nodeOf, spareSlotsAt, suffixOf } from '../../common/cluster/node-list.ts';
 import { foundingSlots } from '../../common/protocol/limits.ts';
 import { memberName, type TenantId } from '../../common/protocol/member.ts';
-import { type GroupStatus, memberStatus, newestOf, type Unreachable } from '../../group/status.ts';
+import { type GroupStatus, memberStatus, type Unreachable } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
-import { chooseReachable, type GroupView } from '../membership.ts';
+import type { GroupView } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
-import { isWiped, type RegionOf, votersInRegions } from '../placement.ts';
+import { isDamaged, isWiped } from '../placement.ts';
 import { type ControlContext, commit, readRow } from '../registry.ts';
-
-/** Whether the slot itself reports that its member will never serve again. */
-export function isDamaged({ members }: Pick<GroupStatus, 'members'>, slot: number): boolean {
-  const report = members.find(({ place }) => place === slot);
-  return report !== undefined && (report.damage !== undefined || 'isLost' in report);
-}
-
-export function damagedMembers(status: GroupStatus): number[] {
-  const { voters = [], learners = [] } = newestOf(status) ?? {};
-  return [...voters, ...learners].filter((slot) => isDamaged(status, slot));
-}
 
 function slotsOnNodeOf(env: ControlEnv, id: TenantId, slot: number): number[] {
   return [...new Set([slot, ...spareSlotsAt(nodeOf(env, id, slot) ?? 0)])];
@@ -69,7 +59,6 @@ export async function unstartableSlots(
   id: TenantId,
   { members }: GroupStatus,
 ): Promise<number[]> {
-  if (nodeList(env) === null) return [];
   const failing = members
     .filter((member) => 'error' in member && failsToStart(member))
     .map(({ place }) => place);
@@ -109,26 +98,15 @@ export async function inUsableSlots(
   return usable.sort((a, b) => a - b);
 }
 
-/** A free slot on the node or in the region of each damaged learner. Throws Unfinished. */
+/** A free slot on the node of each damaged learner. */
 export async function successorsOfLearners(
   env: ControlEnv,
   id: TenantId,
   { leader }: GroupView,
   damaged: readonly number[],
   voters: readonly number[],
-  regionOf: RegionOf,
 ): Promise<number[]> {
   const taken = [...leader.voters, ...leader.learners, ...voters];
-  if (nodeList(env) === null)
-    return chooseReachable(env, id, leader, (unreachable, copies) => {
-      const slots = {
-        preferred: [],
-        others: [],
-        damaged: copies,
-        unavailable: [...taken, ...unreachable],
-      };
-      return votersInRegions(damaged.map(regionOf), regionOf, slots);
-    });
   const successors: number[] = [];
   for (const slot of damaged)
     successors.push((await slotOnSameNode(env, id, slot, [], [...taken, ...successors])) ?? slot);
@@ -139,7 +117,7 @@ export async function successorsOfLearners(
 const copiesKey = (id: TenantId) => `damaged/${id}`;
 
 async function readCopies(context: ControlContext, id: TenantId) {
-  const row = nodeList(context.env) && (await readRow(context, copiesKey(id)));
+  const row = await readRow(context, copiesKey(id));
   const slots = row ? parseRow(v.object({ slots: v.array(v.number()) }), row).slots : [];
   return { slots, unchanged: [[copiesKey(id), row?.modRevision ?? 0n]] as const };
 }
@@ -150,7 +128,7 @@ export async function recordDamagedCopies(
   id: TenantId,
   damaged: readonly number[],
 ): Promise<void> {
-  if (damaged.length === 0 || nodeList(context.env) === null) return;
+  if (damaged.length === 0) return;
   const { slots, unchanged } = await readCopies(context, id);
   const known: readonly number[] = [...foundingSlots, ...slots];
   const added = damaged.filter((slot) => !known.includes(slot));

@@ -1,12 +1,26 @@
 /** Reads the backup settings from the environment. An invalid value is an error that names its variable. */
 import { resolve } from 'node:path';
-import { kindOf } from '../src/backup/destination.ts';
-import { reasonOf } from '../src/backup/files.ts';
-import { S3Files, type S3Variables, s3Variables } from '../src/backup/s3.ts';
-import { authoritiesIn, extraAuthorities } from './serving/certificates.ts';
-import type { BackupSettings } from './serving/workerd-config.ts';
+import { kindOf } from '../../src/backup/destination.ts';
+import { reasonOf } from '../../src/backup/files.ts';
+import { S3Files, type S3Variables, s3Variables } from '../../src/backup/s3.ts';
+import { authoritiesIn, extraAuthorities } from './certificates.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
+
+/** Backups of tenants (src/control/backups/storage.ts). */
+export interface BackupSettings {
+  /** BACKUP_EVERY, BACKUP_KEEP and BACKUP_TO. */
+  readonly variables: Readonly<Record<string, string>>;
+  /**
+   * The names of the secret variables, such as the S3 credentials, which are passed in the
+   * environment.
+   */
+  readonly secrets: readonly string[];
+  /** The absolute path of the backup directory, or null if backups go to S3. */
+  readonly directory: string | null;
+  /** Private CAs that the S3 endpoint may use, in PEM. */
+  readonly authorities?: readonly string[];
+}
 
 export function backupSettings(env: Environment): BackupSettings | null {
   const [every = '', to = '', keep = ''] = [env.BACKUP_EVERY, env.BACKUP_TO, env.BACKUP_KEEP].map(

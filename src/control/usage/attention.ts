@@ -1,17 +1,12 @@
-/** Decides why a tenant needs attention, from the registry's data and the state of the nodes. No member is called. */
+/** Decides why a tenant needs attention, from the registry's data. No member is called. */
 
-import {
-  haveNodesChanged,
-  joinedNodes,
-  type ListEnv,
-  nodeList,
-  nodeOf,
-} from '../../common/cluster/node-list.ts';
 import { assignedRegion } from '../../common/placement/location-hints.ts';
 import { isScratchId } from '../../common/protocol/drill.ts';
-import { foundingSlots } from '../../common/protocol/limits.ts';
-import { isDefaultId } from '../../common/protocol/member.ts';
-import { attentionReasons, type RegionRisk } from '../../common/protocol/responses/tenant.ts';
+import {
+  type AttentionReason,
+  attentionReasons,
+  type RegionRisk,
+} from '../../common/protocol/responses/tenant.ts';
 import {
   nearlyFull,
   type TenantUsage,
@@ -21,11 +16,9 @@ import {
 } from '../../common/reports/usage.ts';
 import type { GroupEnv } from '../../group/env.ts';
 import { regionRisk } from '../../group/region-risk.ts';
-import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from './record.ts';
-import { isPlaceholder } from './tenant-restore.ts';
-import { wantedVoters } from './wanted-voters.ts';
-
-type Reason = (typeof attentionReasons)[number];
+import { placerOf } from '../members/region-placer.ts';
+import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from '../rows/record.ts';
+import { isPlaceholder } from '../rows/tenant-restore.ts';
 
 /** Version 0.2.0 finishes a tenant's job without turning on local reads, so only the group's report shows that. */
 export function lacksLocalReads({ tenant }: TenantRecord, usage: TenantUsage | undefined): boolean {
@@ -56,32 +49,6 @@ export function reportedRegionRisk(
   return regionRisk(id, record.tenant.implicit ? '' : name, regions);
 }
 
-/** The reasons that follow from the tenant's members being on the nodes that are `down`. */
-export function outageReasonsOf(
-  env: ListEnv,
-  record: TenantRecord,
-  usage: TenantUsage | undefined,
-  down: readonly number[] = [],
-): Reason[] {
-  if (down.length === 0) return [];
-  const nodesOf = (slots: readonly number[]) =>
-    slots.map((slot) => nodeOf(env, record.tenant.id, slot));
-  const isDown = (node: number | null) => node !== null && down.includes(node);
-  const voters = usage ? nodesOf(votersOf(usage)) : nodesBeforeReport(env, record);
-  if (![...voters, ...nodesOf(usage?.learners ?? [])].some(isDown)) return [];
-  const hasQuorum = 2 * voters.filter(isDown).length < voters.length;
-  return hasQuorum ? ['silent-member'] : ['silent-member', 'no-leader'];
-}
-
-/** The voters' nodes of a tenant that has sent no report, or none if they are unknown. */
-function nodesBeforeReport(env: ListEnv, { tenant: { id, size }, founders }: TenantRecord) {
-  const list = nodeList(env);
-  if (list && isDefaultId(id)) return joinedNodes(list).map(({ number }) => number);
-  if (founders) return founders.voters.map(({ place }) => nodeOf(env, id, place));
-  if (haveNodesChanged(env)) return [];
-  return foundingSlots.slice(0, size).map((slot) => nodeOf(env, id, slot));
-}
-
 /**
  * Returns the reasons why the tenant needs attention. `usage` is the leader's last report, `nowMs`
  * is Unix time, and `isUnsaved` means that its backups fail.
@@ -92,8 +59,8 @@ export function attentionReasonsOf(
   usage: TenantUsage | undefined,
   nowMs: number,
   isUnsaved = false,
-  outageReasons: readonly Reason[] = [],
-): Reason[] {
+  outageReasons: readonly AttentionReason[] = [],
+): AttentionReason[] {
   const { tenant, due, isResizing } = record;
   // A deleted tenant's job runs again only when its retention period ends.
   if (tenant.state === 'deleted') return isUnsaved ? ['unsaved'] : [];
@@ -105,11 +72,11 @@ export function attentionReasonsOf(
   if (isScratchId(tenant.id)) return [];
   const { move } = tenant;
   const group = { voters: usage ? votersOf(usage) : [], learners: usage?.learners ?? [] };
-  const size = wantedVoters(env, tenant.id, { target: tenant.size }, group);
+  const size = placerOf(env).votersFor(env, tenant.id, tenant.size, group);
   const { alarms = [], callProblems = [] } = usage ?? {};
   const usedShare = usage ? usedShareOf(usage) : 0;
   const isFull = alarms.includes('NOSPACE') || usedShare >= 1;
-  const applies: Readonly<Record<Reason, boolean>> = {
+  const applies: Readonly<Record<AttentionReason, boolean>> = {
     unfinished: move ? nowMs - Date.parse(move.progressed_at) > moveStalledMs : isLate,
     corrupt: alarms.includes('CORRUPT'),
     full: isFull,

@@ -1,4 +1,4 @@
-/** Decides how many voters a group should have. Whether a node responds never affects that. */
+/** Decides how many voters a group on a cluster should have. Whether a node responds never affects that. */
 
 import {
   type ListEnv,
@@ -7,17 +7,10 @@ import {
   stayingNodes,
   votersMax,
 } from '../../common/cluster/node-list.ts';
-import {
-  isDefaultId,
-  type MemberStatus,
-  systemTenant,
-  type TenantId,
-} from '../../common/protocol/member.ts';
+import { isDefaultId, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { type GroupEnv, groupSize } from '../../group/env.ts';
-import { hasServed, type TenantRecord } from './record.ts';
-
-/** A number of voters, `keep` for the current number, or `automatic` if nobody has chosen a size. */
-export type SizeRule = number | 'keep' | 'automatic';
+import { hasServed, type TenantRecord } from '../rows/record.ts';
+import { type Members, type SizeRule, voterCount } from '../rows/size.ts';
 
 /** The registry's data on a group's size. */
 export interface SizeSource {
@@ -28,11 +21,6 @@ export interface SizeSource {
   readonly isImplicit?: true;
   readonly formerSize?: number | undefined;
 }
-
-export type Members = Pick<MemberStatus, 'voters'> & Partial<MemberStatus>;
-
-/** A joint configuration counts as its new half. */
-export const voterCount = ({ voters, jointVoters }: Members) => (jointVoters?.[0] ?? voters).length;
 
 /** Whether this is the `default` of a cluster, whose members stand for the nodes in etcd's member calls. */
 export function representsNodes(env: ListEnv, id: TenantId, group: Members, source?: SizeSource) {
