@@ -13,10 +13,10 @@ import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { BoltWriter } from '../cli/etcd-file/bolt-writer.ts';
-import { piecesOf } from '../cli/etcd-file/files.ts';
-import { buckets } from '../cli/etcd-file/schema.ts';
-import { leaseOf, rowOf } from '../test/cli/etcd-file/support.ts';
+import { BoltWriter } from '../etcd/node/etcd-file/bolt-writer.ts';
+import { piecesOf } from '../etcd/node/etcd-file/files.ts';
+import { buckets } from '../etcd/node/etcd-file/schema.ts';
+import { leaseOf, rowOf } from '../test/etcd/etcd-file/support.ts';
 import { withServer } from '../test/support/server.ts';
 import { measure } from './support/command.ts';
 

@@ -16,8 +16,8 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { startService } from '../cli/serving/workerd-process.ts';
 import { buildWorker } from '../scripts/build-worker.ts';
+import { startService } from '../self-hosted/node/serving/workerd-process.ts';
 import { measureNeighbour } from './measurements/neighbour.ts';
 import { measureCosts } from './measurements/tenant-costs.ts';
 import { measurePlan } from './measurements/tenant-plan.ts';

@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { useOneLineErrors } from './bridge/one-line-errors.ts';
+import type { Compatibility, WorkerCode } from '../self-hosted/node/serving/workerd-config.ts';
 import { argumentsAsGiven } from './commands/arguments.ts';
-import { trimEnvironment } from './serving/environment.ts';
-import type { Compatibility, WorkerCode } from './serving/workerd-config.ts';
+import { trimEnvironment } from './system/environment.ts';
+import { useOneLineErrors } from './system/one-line-errors.ts';
 
 /** The content of dist/build.json. */
 interface Build {
@@ -24,7 +24,7 @@ async function worker(): Promise<WorkerCode> {
 
 async function defineServer(program: Command): Promise<void> {
   program.commandsGroup('Run the service:');
-  (await import('./serve.ts')).defineServe(program.command('serve'), { worker });
+  (await import('../self-hosted/node/serve.ts')).defineServe(program.command('serve'), { worker });
   program
     .command('bridge')
     .description('run a gRPC proxy for a Quorate service, such as one on Cloudflare')
@@ -32,7 +32,9 @@ async function defineServer(program: Command): Promise<void> {
     .helpOption(false)
     .allowUnknownOption()
     .allowExcessArguments()
-    .action(async (_flags, { args }: Command) => (await import('./bridge/run.ts')).runBridge(args));
+    .action(async (_flags, { args }: Command) =>
+      (await import('../etcd/node/bridge/run.ts')).runBridge(args),
+    );
 }
 
 /** Scripts run the commands for keys and locks in loops, so those do not load the others' code. */
@@ -41,7 +43,7 @@ async function defineCommands(program: Command, invoked: string): Promise<void> 
   if (isKeyCommand(invoked)) defineKeyCommands(program);
   else {
     await defineServer(program);
-    const { etcdCommands } = await import('./etcd-commands.ts');
+    const { etcdCommands } = await import('../etcd/node/commands.ts');
     (await import('./commands/define.ts')).defineClient(program, etcdCommands);
   }
   program

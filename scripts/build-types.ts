@@ -16,7 +16,7 @@ const published: Readonly<Record<string, string>> = {
   'src/embed/open-tenant': 'tenant',
   'src/embed/types': 'store/types',
   'src/common/settings/settings': 'api/settings',
-  'cli/testing/index': 'testing/index',
+  'self-hosted/node/testing/index': 'testing/index',
   'src/testing/faults': 'testing/faults',
 };
 

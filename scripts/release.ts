@@ -8,7 +8,7 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { spawnGuard } from '../cli/serving/guard.ts';
+import { spawnGuard } from '../self-hosted/node/serving/guard.ts';
 
 const root = join(import.meta.dirname, '..');
 const output = join(root, 'release');

@@ -6,7 +6,7 @@
  * stopped, and with status 1 if it cannot start or workerd exits by itself.
  */
 import { Command } from 'commander';
-import { defineServe } from '../cli/serve.ts';
+import { defineServe } from '../self-hosted/node/serve.ts';
 import { buildWorker, stopBuilding } from './build-worker.ts';
 
 const worker = async () => {

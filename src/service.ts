@@ -5,6 +5,7 @@
  */
 
 import type { DurableObject, WorkerEntrypoint } from 'cloudflare:workers';
+import { addEtcdRoutes } from '../etcd/worker/routes.ts';
 import { tenantPattern, tenantRule } from './common/protocol/member.ts';
 import { tenantIdIn } from './embed/arguments.ts';
 import type { QuorateEnv, TenantById } from './embed/open-store.ts';
@@ -14,7 +15,6 @@ import { KV as Namespace } from './entrypoints/kv.ts';
 import { RaftNode as Member } from './entrypoints/member.ts';
 import { refuseTunnel } from './router/app.ts';
 import { narrowGrant } from './router/auth/grant.ts';
-import { addEtcdRoutes } from './router/etcd/routes.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the package has one way in
 export * from './embed/open-store.ts';

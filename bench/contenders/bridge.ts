@@ -1,5 +1,5 @@
 /**
- * Starts the contender "bridge": cli/bridge/main.ts (`npm run bridge`) in its own process, in front
+ * Starts the contender "bridge": etcd/node/bridge/main.ts (`npm run bridge`) in its own process, in front
  * of the Quorate that is also measured through JSON. The bridge stores no keys.
  */
 import { sourcePath } from '../../scripts/source-path.ts';
@@ -9,7 +9,7 @@ import type { Contender } from './contender.ts';
 const startTimeoutMs = 20_000;
 
 export async function startBridge(quorate: Contender, checkout: string): Promise<Contender> {
-  const script = sourcePath(checkout, 'cli/bridge/main.ts');
+  const script = sourcePath(checkout, 'etcd/node/bridge/main.ts');
   const child = new Child('bridge', process.execPath, [
     script,
     ...['--target', quorate.url, '--listen', '127.0.0.1:0'],

@@ -2,8 +2,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import { type Compatibility, v8Flags } from '../../cli/serving/workerd-config.ts';
 import { readCompatibility } from '../../scripts/build-worker.ts';
+import { type Compatibility, v8Flags } from '../../self-hosted/node/serving/workerd-config.ts';
 import { freePort } from '../../test/support/free-port.ts';
 import { Child } from '../support/children.ts';
 import { workerdPath } from './workerd.ts';

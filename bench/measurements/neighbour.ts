@@ -5,7 +5,7 @@
  * A p99 needs several thousand requests. A short run reports the slowest of a few requests instead,
  * which mostly shows whether a garbage collection happened.
  */
-import type { Service } from '../../cli/serving/workerd-process.ts';
+import type { Service } from '../../self-hosted/node/serving/workerd-process.ts';
 import { findLoadGenerator } from '../load/load.ts';
 import { createWorkload, type Operation, operations } from '../load/workload.ts';
 import { workDirectory } from '../support/children.ts';

@@ -6,8 +6,8 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { processStat } from '../../cli/serving/processes.ts';
-import type { Service } from '../../cli/serving/workerd-process.ts';
+import { processStat } from '../../cli/system/processes.ts';
+import type { Service } from '../../self-hosted/node/serving/workerd-process.ts';
 import { inParallel } from '../support/http.ts';
 import { median } from '../support/statistics.ts';
 

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { readdirSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Service } from '../../cli/serving/workerd-process.ts';
+import type { Service } from '../../self-hosted/node/serving/workerd-process.ts';
 
 interface PlanTask {
   readonly start: (dataDirectory: string) => Promise<Service>;

@@ -16,8 +16,8 @@ import { contentOf, partBytes, saveAll } from '../../src/backup/parts.ts';
 import { isS3, S3Files } from '../../src/backup/s3.ts';
 import { backupsIn, brokenChain, chainOf, partsNamed } from '../../src/backup/saved.ts';
 import type { Jurisdiction } from '../../src/common/placement/jurisdiction.ts';
-import { bucketAuthorities } from '../serving/backup-settings.ts';
-import { prefixedVariables } from '../serving/environment.ts';
+import { bucketAuthorities } from '../system/backup-settings.ts';
+import { prefixedVariables } from '../system/environment.ts';
 import { interruptedDownload, type Snapshot, saveSnapshot } from './snapshot.ts';
 
 export const backupKeys = () => process.env[keysName]?.trim() ?? '';

@@ -11,7 +11,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { processStat } from '../serving/processes.ts';
+import { processStat } from '../system/processes.ts';
 
 const pollMs = 50;
 

@@ -9,8 +9,8 @@ import { type Agent, fetch, type RequestInit, Response, request } from 'undici';
 import type { Binding } from '../../client/index.ts';
 import { QuorateError } from '../../client/index.ts';
 import { urlsIn } from '../../client/options.ts';
-import { createAgent, NotConnected } from '../bridge/upstream/agent.ts';
-import { certificatesIn, keyIn, readPem } from '../serving/certificates.ts';
+import { createAgent, NotConnected } from '../system/agent.ts';
+import { certificatesIn, keyIn, readPem } from '../system/certificates.ts';
 
 /** Paths of PEM files. */
 export interface Certificates {

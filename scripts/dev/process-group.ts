@@ -1,7 +1,7 @@
 /** A Node program and its children, which exit together, even if this process is killed. */
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { spawnGuard } from '../../cli/serving/guard.ts';
+import { spawnGuard } from '../../self-hosted/node/serving/guard.ts';
 
 /** Windows has no process groups. There, the children of a Node process exit with it. */
 const hasGroups = process.platform !== 'win32';

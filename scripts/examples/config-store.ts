@@ -13,7 +13,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import { extname, join } from 'node:path';
 import { build } from 'esbuild';
-import { stopRequest, wasStopRequested } from '../../cli/serving/stop-request.ts';
+import { stopRequest, wasStopRequested } from '../../cli/system/stop-request.ts';
 import { defaultPagePort, exampleService } from './service.ts';
 
 const directory = join(import.meta.dirname, '..', '..', 'examples', 'config-store', 'page');

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { stopRequest } from '../../cli/serving/stop-request.ts';
+import { stopRequest } from '../../cli/system/stop-request.ts';
 import { createNodes } from './nodes.ts';
 import './source-client.ts';
 

@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { stopRequest, wasStopRequested } from '../../cli/serving/stop-request.ts';
+import { stopRequest, wasStopRequested } from '../../cli/system/stop-request.ts';
 import { type Client, connect } from '../../client/index.ts';
 import { exampleService } from './service.ts';
 

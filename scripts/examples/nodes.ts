@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { spawnGuard } from '../../cli/serving/guard.ts';
 import type { ClusterNode } from '../../examples/failover/main.ts';
+import { spawnGuard } from '../../self-hosted/node/serving/guard.ts';
 import { freePort } from '../../test/support/free-port.ts';
 
 const serve = join(import.meta.dirname, '..', 'serve.ts');

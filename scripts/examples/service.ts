@@ -11,7 +11,7 @@ import {
   type Service,
   type ServiceSettings,
   startService,
-} from '../../cli/serving/workerd-process.ts';
+} from '../../self-hosted/node/serving/workerd-process.ts';
 import { buildWorker } from '../build-worker.ts';
 
 export interface ExampleService {

@@ -2,9 +2,9 @@
 
 import { type Argument, Command } from 'commander';
 import { defineClient } from '../../cli/commands/define.ts';
-import { etcdCommands } from '../../cli/etcd-commands.ts';
-import { ignoredFlags } from '../../cli/etcd-flags.ts';
-import { defineServe } from '../../cli/serve.ts';
+import { etcdCommands } from '../../etcd/node/commands.ts';
+import { ignoredFlags } from '../../self-hosted/node/etcd-flags.ts';
+import { defineServe } from '../../self-hosted/node/serve.ts';
 import { code, prose, table } from './markdown.ts';
 
 const client = new Command('quorate');

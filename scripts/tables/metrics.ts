@@ -3,15 +3,15 @@
  * have no samples, so each view gets fake data in which every metric has one.
  */
 
-import { Metrics } from '../../cli/bridge/metrics.ts';
-import { processMetrics } from '../../cli/serving/process-metrics.ts';
-import { registerMember } from '../../src/common/cluster/local-members.ts';
+import { Metrics } from '../../etcd/node/bridge/metrics.ts';
+import { addEtcdRoutes } from '../../etcd/worker/routes.ts';
+import { registerMember } from '../../self-hosted/common/local-members.ts';
+import { processMetrics } from '../../self-hosted/node/serving/process-metrics.ts';
+import { nodeMetrics } from '../../self-hosted/worker/node-metrics.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { createRouter } from '../../src/router/app.ts';
-import { addEtcdRoutes } from '../../src/router/etcd/routes.ts';
 import { clusterMetrics, snapshotMetrics } from '../../src/router/metrics/cluster-metrics.ts';
-import { nodeMetrics } from '../../src/router/metrics/node-metrics.ts';
 import { fakeMembers, success } from '../../test/router/support/members.ts';
 import { memberStatusOf } from '../../test/router/support/metrics.ts';
 import { code, prose, table } from './markdown.ts';

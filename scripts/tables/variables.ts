@@ -1,6 +1,6 @@
 /** The tables of variables, with the text of `quorate serve --help`. */
-import { prefixableNames } from '../../cli/serving/environment.ts';
-import { variablesHelp } from '../../cli/settings.ts';
+import { prefixableNames } from '../../cli/system/environment.ts';
+import { variablesHelp } from '../../self-hosted/node/settings.ts';
 import { code, prose, table } from './markdown.ts';
 
 const shortNames = new RegExp(

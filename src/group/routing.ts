@@ -1,6 +1,6 @@
 /**
  * What the group client needs from the place where it runs. The entry point chooses Cloudflare's implementation,
- * which is below, or that of a self-hosted node (self-hosted/routing/routing.ts).
+ * which is below, or that of a self-hosted node (self-hosted/worker/routing/routing.ts).
  *
  * Each method receives the caller's current env, whose bindings may differ from the entry point's.
  */

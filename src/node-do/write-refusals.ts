@@ -2,7 +2,7 @@
 import type { EtcdErrorName } from '../common/protocol/errors.ts';
 import { storageError } from './storage-errors.ts';
 
-/** The error that clients receive. `DiskFull` is known in advance (common/cluster/disk.ts), and is never thrown. */
+/** The error that clients receive. `DiskFull` is known in advance (self-hosted/common/disk.ts), and is never thrown. */
 export type WriteRefusal = Extract<EtcdErrorName, 'NoSpace' | 'WritesRefused' | 'DiskFull'>;
 
 /** Returns null for any other error. */

@@ -17,9 +17,6 @@ import { grantCredentials } from './auth/grant.ts';
 import { hostRefusal } from './auth/origin.ts';
 import { presentedCredentials } from './auth/token-format.ts';
 import { locatedEnv, type RouterEnv, type RouterOptions } from './env.ts';
-import { gatewayError } from './etcd/errors.ts';
-import { pageNotFound, redirectTo } from './etcd/headers.ts';
-import { normalizePath } from './etcd/paths.ts';
 import {
   type AddApi,
   addDeploymentRoutes,
@@ -30,9 +27,12 @@ import {
 import { type AddRoute, authenticated, internalError } from './handlers/handler.ts';
 import { addPages } from './handlers/pages.ts';
 import { addPublicRoutes } from './handlers/public.ts';
+import { gatewayError } from './http/errors.ts';
 import { framedOf } from './http/framed-request.ts';
+import { pageNotFound, redirectTo } from './http/headers.ts';
 import { isHost } from './http/host.ts';
 import { confinedSite, rawPath, rawQuery, siteOf } from './http/path.ts';
+import { normalizePath } from './http/paths.ts';
 import { hasValidTarget, requestUrl } from './http/target.ts';
 import { problem } from './routing/problems.ts';
 import { etcdSurface } from './surfaces.ts';

@@ -14,7 +14,7 @@ import { configOf } from '../common/settings/config.ts';
 import { withTimeout } from '../group/deadline.ts';
 import { memberStub } from '../group/post.ts';
 import type { RouterEnv } from './env.ts';
-import { pageNotFound, plainText } from './etcd/headers.ts';
+import { pageNotFound, plainText } from './http/headers.ts';
 import { rawQuery } from './http/path.ts';
 
 const faults: ReadonlySet<string> = new Set(['abort', 'evict']);

@@ -6,8 +6,8 @@
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { type PageFile, pages } from '../common/gen/console.ts';
-import { getOnly, pageNotFound } from './etcd/headers.ts';
 import { acceptsGzip, prefers } from './http/accept.ts';
+import { getOnly, pageNotFound } from './http/headers.ts';
 import { unpacked } from './http/packed.ts';
 
 const policy = [

@@ -10,12 +10,12 @@
  */
 
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { cutOffReason, deploymentHeader } from '../common/cluster/serving-check.ts';
 import { etcdVersions } from '../common/etcd/version.ts';
 import { type AlarmMember, AlarmResponseSchema, AlarmType } from '../common/gen/maintenance_pb.js';
 import { MaintenanceQuerySchema } from '../common/gen/member_pb.js';
 import { etcdErrors } from '../common/protocol/errors.ts';
 import type { TenantId } from '../common/protocol/member.ts';
+import { cutOffReason, deploymentHeader } from '../common/protocol/serving-check.ts';
 import { steadyMs } from '../common/runtime/clock.ts';
 import { configOf } from '../common/settings/config.ts';
 import { learnClosed } from '../control/tenants/names.ts';
@@ -25,9 +25,9 @@ import { groupOf } from '../group/group.ts';
 import { sendToGroup } from '../group/send.ts';
 import { groupStatus, isOpen } from '../group/status.ts';
 import type { RouterEnv } from './env.ts';
-import { etcdHeaders, getOnly, plainText } from './etcd/headers.ts';
-import { countHealth } from './etcd/rpc-counts.ts';
+import { etcdHeaders, getOnly, plainText } from './http/headers.ts';
 import { rawQuery } from './http/path.ts';
+import { countHealth } from './http/rpc-counts.ts';
 import { isDiskFull, nodeReportsOf } from './node-reports.ts';
 
 export interface Probe {

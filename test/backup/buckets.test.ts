@@ -1,7 +1,7 @@
 /** Buckets that fail, refuse or truncate, and the choice of a destination. */
 import { buffer } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { backupSettings } from '../../cli/serving/backup-settings.ts';
+import { backupSettings } from '../../cli/system/backup-settings.ts';
 import { kindOf, s3VariablesFor } from '../../src/backup/destination.ts';
 import { R2Files } from '../../src/backup/r2.ts';
 import { S3Files } from '../../src/backup/s3.ts';

@@ -1,8 +1,8 @@
 /** Clients behind Cloudflare's edge, which replaces the body of a 504 and may normalize paths. */
 import { execFile } from 'node:child_process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Upstream } from '../../cli/bridge/upstream/upstream.ts';
 import { connect } from '../../client/index.ts';
+import { Upstream } from '../../etcd/node/bridge/upstream/upstream.ts';
 import { keyFromPath } from '../../src/router/rest/keys/key.ts';
 import { testCallContext } from '../support/call-context.ts';
 import { type StubService, startStubService } from '../support/stub-service.ts';

@@ -4,8 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { cutOffReason } from '../../src/common/cluster/serving-check.ts';
 import { beingCreated, etcdErrors, heldByResponses } from '../../src/common/protocol/errors.ts';
+import { cutOffReason } from '../../src/common/protocol/serving-check.ts';
 import { noSuchTenantDetail } from '../../src/group/post.ts';
 import { simulated } from '../client/simulated.ts';
 
@@ -59,14 +59,18 @@ it.each([
   [
     'cli/commands/run.ts',
     /`quorate bridge: client certificate rejected/,
-    'cli/bridge/listener/connections.ts',
+    'etcd/node/bridge/listener/connections.ts',
   ],
   [
-    'cli/bridge/common/status.ts',
+    'etcd/node/bridge/common/status.ts',
     /\['Client certificate required'/,
-    'cli/bridge/listener/refusals.ts',
+    'etcd/node/bridge/listener/refusals.ts',
   ],
-  ['cli/bridge/common/status.ts', /'grpc: error unmarshalling request'/, 'router/etcd/format.ts'],
+  [
+    'etcd/node/bridge/common/status.ts',
+    /'grpc: error unmarshalling request'/,
+    'etcd/worker/format.ts',
+  ],
   ['problemOfCheck', /`\[-\]\$\{name\} failed: \$\{reason\}/, 'router/health.ts'],
   ['setupAdvice', /returned an invalid reply/, 'group/call.ts'],
   ['obstacleOf', /`jurisdiction: .*`regions: /s, 'control/tenants/change.ts'],

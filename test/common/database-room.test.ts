@@ -1,9 +1,9 @@
 /** Which members a node wakes when it is short of files. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { databaseRoom } from '../../src/common/cluster/database-room.ts';
+import { databaseRoom } from '../../self-hosted/common/database-room.ts';
+import { stubOf } from '../../self-hosted/worker/stubs.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { NoFiles } from '../../src/common/protocol/not-sent.ts';
-import { stubOf } from '../../src/self-hosted/stubs.ts';
 import { beginIsolate } from '../support/isolate.ts';
 
 /** Slot 1 calls the other founding slots. */

@@ -1,7 +1,7 @@
 /** No setting is ignored silently, and messages spell variables as the deployment must. */
 import { beforeEach, expect, it, vi } from 'vitest';
-import { variablesHelp } from '../../cli/settings.ts';
 import { devVariables } from '../../scripts/dev/variables.ts';
+import { variablesHelp } from '../../self-hosted/node/settings.ts';
 import { readEnv } from '../../src/common/settings/config.ts';
 import { noDestination } from '../../src/control/backups/storage.ts';
 import { beginIsolate } from '../support/isolate.ts';

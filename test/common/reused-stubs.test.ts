@@ -1,13 +1,13 @@
 /** When a stub is reused. */
 
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { ReusedStubs } from '../../self-hosted/worker/reused-stubs.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import type { MemberStub } from '../../src/common/runtime/stubs.ts';
 import { send } from '../../src/group/call.ts';
 import { anonymous } from '../../src/group/credentials.ts';
 import { ping } from '../../src/group/hedge-timer.ts';
 import { RequestTimer } from '../../src/group/request-timer.ts';
-import { ReusedStubs } from '../../src/self-hosted/reused-stubs.ts';
 import { routing } from '../support/routing.ts';
 
 function setUp() {

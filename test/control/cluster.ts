@@ -11,22 +11,22 @@ import {
   nodeNameOf,
   nodeOf,
   witnessSlots,
-} from '../../src/common/cluster/node-list.ts';
-import { nodeHeaders, pingStatus } from '../../src/common/cluster/nodes.ts';
-import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
-import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { moveWithoutJob } from '../../src/control/members/group-move.ts';
+} from '../../self-hosted/common/node-list.ts';
+import { nodeHeaders, pingStatus } from '../../self-hosted/common/nodes.ts';
 import {
   changeNodes,
   withExpectedNode,
   withJoinedNode,
   withoutNode,
-} from '../../src/control/nodes/change.ts';
-import { markSpread } from '../../src/control/nodes/spread.ts';
+} from '../../self-hosted/worker/control/change.ts';
+import { markSpread } from '../../self-hosted/worker/control/spread.ts';
+import { topologyOf } from '../../self-hosted/worker/topology.ts';
+import { systemTenant, type TenantId } from '../../src/common/protocol/member.ts';
+import { steadyMs } from '../../src/common/runtime/clock.ts';
+import { moveWithoutJob } from '../../src/control/members/group-move.ts';
 import { tenantKey } from '../../src/control/registry.ts';
 import { readRecord } from '../../src/control/rows/records.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
-import { topologyOf } from '../../src/self-hosted/topology.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { Fleet, type FleetOptions } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';

@@ -2,7 +2,7 @@
 /** The control plane replaces damaged members. These tests run in virtual time. */
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { nodeOf } from '../../src/common/cluster/node-list.ts';
+import { nodeOf } from '../../self-hosted/common/node-list.ts';
 import { voterSlots } from '../../src/common/placement/location-hints.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import {

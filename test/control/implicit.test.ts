@@ -1,11 +1,11 @@
 /** The registry knows every tenant that holds data, and learns of every write that needs a backup. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { discoverImplicit } from '../../self-hosted/worker/control/discovery.ts';
 import { foundingSlots } from '../../src/common/protocol/limits.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
 import { requestMove } from '../../src/control/members/group-move.ts';
-import { discoverImplicit } from '../../src/control/nodes/discovery.ts';
 import { selectTenant } from '../../src/control/tenants/certified.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';

@@ -1,11 +1,11 @@
 /** Jobs that need more time than one step has. */
 
 import { expect, test, vi } from 'vitest';
+import { nodeControl } from '../../self-hosted/worker/control/control.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { backupReconciler } from '../../src/control/backups/round.ts';
 import { stepMsMin } from '../../src/control/jobs/budget.ts';
 import { dueKey, jobIds } from '../../src/control/jobs/job.ts';
-import { nodeControl } from '../../src/control/nodes/control.ts';
 import { commit } from '../../src/control/registry.ts';
 import { drillReconciler } from '../../src/control/tenants/scratch.ts';
 import { remainingMs, startDeadline } from '../../src/group/deadline.ts';

@@ -1,10 +1,10 @@
 // @module-tag long
 /** Adding and removing nodes with etcd's member calls, in a simulated cluster. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { founderSlots, nodeList } from '../../src/common/cluster/node-list.ts';
+import { founderSlots, nodeList } from '../../self-hosted/common/node-list.ts';
+import { changeNodes } from '../../self-hosted/worker/control/change.ts';
 import { defaultTenant, type TenantId } from '../../src/common/protocol/member.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { changeNodes } from '../../src/control/nodes/change.ts';
 import { vacate } from '../../src/control/restore/vacate.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { stopNode } from '../sim/deployment/faults.ts';

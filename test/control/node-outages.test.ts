@@ -1,12 +1,12 @@
 // @module-tag long
 /** The messages about lost nodes, and the request with which an outside monitor checks the registry. */
 import { afterEach, expect, test, vi } from 'vitest';
+import { recordOutage } from '../../self-hosted/worker/endpoints/outage-alerts.ts';
 import type { NodeOutage } from '../../src/common/reports/registry-health.ts';
 import { dateMs, steadyMs } from '../../src/common/runtime/clock.ts';
 import { bodyOf } from '../../src/control/alerts/job.ts';
 import { commit } from '../../src/control/registry.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
-import { recordOutage } from '../../src/self-hosted/endpoints/outage-alerts.ts';
 import { Fleet } from '../sim/fleet.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { InvocationMeter } from '../support/platform-limits.ts';

@@ -1,6 +1,6 @@
 /** Scripted operations on a simulated deployment. */
 import { expect, test, vi } from 'vitest';
-import { nodeList } from '../../src/common/cluster/node-list.ts';
+import { nodeList } from '../../self-hosted/common/node-list.ts';
 import { stopNode } from '../sim/deployment/faults.ts';
 import { membersOf } from '../sim/deployment/members.ts';
 import { addNode } from '../sim/deployment/nodes.ts';

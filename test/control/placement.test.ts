@@ -4,9 +4,9 @@ import {
   newSlotAt,
   nodeOf,
   slotOfJoined,
-} from '../../src/common/cluster/node-list.ts';
+} from '../../self-hosted/common/node-list.ts';
+import { desiredVoters, type Health } from '../../self-hosted/worker/control/voters.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import { desiredVoters, type Health } from '../../src/control/nodes/voters.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { routing } from '../support/routing.ts';
 import { listOf } from './cluster.ts';

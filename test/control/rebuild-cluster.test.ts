@@ -1,8 +1,8 @@
 // @module-tag long
 /** `--force-new-cluster`, in a simulated cluster. */
 import { expect } from 'vitest';
-import { nodeList } from '../../src/common/cluster/node-list.ts';
-import { beginRebuild, finishRebuild } from '../../src/self-hosted/endpoints/rebuild/cluster.ts';
+import { nodeList } from '../../self-hosted/common/node-list.ts';
+import { beginRebuild, finishRebuild } from '../../self-hosted/worker/endpoints/rebuild/cluster.ts';
 import { peerUrlOf } from '../sim/deployment/sites.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import { type Operator, scenario } from './lost-majority.ts';

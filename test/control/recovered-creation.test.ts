@@ -1,7 +1,7 @@
 // @module-tag long
 /** The registry is recovered from a member whose record of a tenant is still `creating`. */
 import { afterEach, describe, expect } from 'vitest';
-import { beginRebuild, finishRebuild } from '../../src/self-hosted/endpoints/rebuild/cluster.ts';
+import { beginRebuild, finishRebuild } from '../../self-hosted/worker/endpoints/rebuild/cluster.ts';
 import { membersOf } from '../sim/deployment/members.ts';
 import { discardNode } from '../sim/deployment/nodes.ts';
 import { hour, minute } from '../sim/disaster.ts';

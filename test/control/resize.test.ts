@@ -1,7 +1,7 @@
 // @module-tag long
 /** Resizes, restores and node changes all use the move loop. These tests run in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { adoptList, type NodeList, nodeOf } from '../../src/common/cluster/node-list.ts';
+import { adoptList, type NodeList, nodeOf } from '../../self-hosted/common/node-list.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { dateMs } from '../../src/common/runtime/clock.ts';
 import { dueKey, jobIds } from '../../src/control/jobs/job.ts';

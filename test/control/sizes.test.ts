@@ -1,12 +1,12 @@
 /** How many members a tenant has on a single node, and how it grows when more nodes join. */
 
 import { beforeEach, expect, it } from 'vitest';
-import { adoptList, type NodeList } from '../../src/common/cluster/node-list.ts';
+import { adoptList, type NodeList } from '../../self-hosted/common/node-list.ts';
+import { readSizes } from '../../self-hosted/worker/control/sizes.ts';
+import { desiredVoters } from '../../self-hosted/worker/control/voters.ts';
+import { wantedVoters } from '../../self-hosted/worker/control/wanted-voters.ts';
 import type { MemberStatus, TenantId } from '../../src/common/protocol/member.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { readSizes } from '../../src/control/nodes/sizes.ts';
-import { desiredVoters } from '../../src/control/nodes/voters.ts';
-import { wantedVoters } from '../../src/control/nodes/wanted-voters.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
 import { startDeadline } from '../../src/group/deadline.ts';
 import { groupSize } from '../../src/group/env.ts';

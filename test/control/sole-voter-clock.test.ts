@@ -1,6 +1,6 @@
 /** A group with one voter checks its clock while the registry is down (consensus rule 21). */
 import { expect, test } from 'vitest';
-import { nodeHeaders, pingStatus } from '../../src/common/cluster/nodes.ts';
+import { nodeHeaders, pingStatus } from '../../self-hosted/common/nodes.ts';
 import { systemTenant } from '../../src/common/protocol/member.ts';
 import { isSoleVotersClockWrong } from '../../src/control/agreed-time.ts';
 import { listOf, Nodes } from './cluster.ts';

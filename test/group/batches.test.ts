@@ -1,10 +1,10 @@
 /** Requests to one member share a batch when that saves work, and no client depends on another. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { ReusedStubs } from '../../self-hosted/worker/reused-stubs.ts';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
 import { MemberBatches } from '../../src/group/batches.ts';
 import type { Address } from '../../src/group/post.ts';
-import { ReusedStubs } from '../../src/self-hosted/reused-stubs.ts';
 
 /** Each test starts at a later time, because the router's clock never goes back. */
 let now = Date.now();

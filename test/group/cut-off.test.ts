@@ -1,7 +1,7 @@
 /** A request at a node that may be cut off from the others. */
 
 import { beforeEach, expect, test, vi } from 'vitest';
-import { pingStatus } from '../../src/common/cluster/nodes.ts';
+import { pingStatus } from '../../self-hosted/common/nodes.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { fakeMembers, success, useColdIsolate } from '../router/support/members.ts';
 import { cacheLeaderHint } from '../support/isolate.ts';

@@ -1,17 +1,17 @@
 /** How many connections a router opens to a node that is short of files. */
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { recordSpareFiles, spareFiles } from '../../src/common/cluster/spare-files.ts';
+import { recordSpareFiles, spareFiles } from '../../self-hosted/common/spare-files.ts';
+import { isCutOff } from '../../self-hosted/worker/routing/cut-off.ts';
+import {
+  connectionsToNode,
+  localWatchSlot,
+} from '../../self-hosted/worker/routing/node-connections.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { NoFiles } from '../../src/common/protocol/not-sent.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { groupOf } from '../../src/group/group.ts';
 import { platformFault } from '../../src/group/platform-errors.ts';
-import { isCutOff } from '../../src/self-hosted/routing/cut-off.ts';
-import {
-  connectionsToNode,
-  localWatchSlot,
-} from '../../src/self-hosted/routing/node-connections.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { routing } from '../support/routing.ts';
 

@@ -1,6 +1,6 @@
 /** Watches at a node that is short of open files, through the real router and members in virtual time. */
 import { expect, it } from 'vitest';
-import { spareFiles } from '../../src/common/cluster/spare-files.ts';
+import { spareFiles } from '../../self-hosted/common/spare-files.ts';
 import { key, listOf, Nodes, path } from '../control/cluster.ts';
 import { HttpWatch } from '../sim/watch/http-watch.ts';
 

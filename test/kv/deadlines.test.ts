@@ -5,7 +5,7 @@ import { Compare_CompareResult as Result } from '../../src/common/gen/rpc_pb.js'
 import { deadlineOf, expiryOf, fixedLeaseId } from '../../src/common/keys/fixed-leases.ts';
 import { FixedLeases } from '../../src/kv/state/fixed-leases.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
-import { bucketsOf, save } from '../cli/etcd-file/support.ts';
+import { bucketsOf, save } from '../etcd/etcd-file/support.ts';
 import { Random } from '../support/random.ts';
 import { CORRUPT, NOSPACE, raise } from './maintenance.ts';
 import { bytes, del, grant, Machine, revoke, set, text, txn, zero } from './support.ts';

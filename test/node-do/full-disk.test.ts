@@ -1,4 +1,4 @@
-/** A member whose node reports a full disk (src/common/cluster/disk.ts). The simulator adds commits that fail. */
+/** A member whose node reports a full disk (self-hosted/common/disk.ts). The simulator adds commits that fail. */
 import { expect, it } from 'vitest';
 import { Cluster } from '../sim/cluster.ts';
 import { get, grant, hasLease, put, putOp, startCluster } from '../sim/support.ts';

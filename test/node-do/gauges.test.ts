@@ -1,7 +1,7 @@
 /** The gauges that members on a self-hosted node keep for scrapes. */
 
 import { expect, it } from 'vitest';
-import { localMembers } from '../../src/common/cluster/local-members.ts';
+import { localMembers } from '../../self-hosted/common/local-members.ts';
 import { tenantChange } from '../kv/tenant/support.ts';
 import { compactOp, getOp, put, sendUntilServed, startCluster } from '../sim/support.ts';
 

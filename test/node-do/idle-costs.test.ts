@@ -1,6 +1,6 @@
 /**
  * The idle cost of a group with 1,000 watchers and 1,000 one-hour leases, over hours in which
- * clients send only keep-alives. (test/e2e/serve/idle-watches.test.ts observes a minute of this from
+ * clients send only keep-alives. (test/self-hosted/serve/idle-watches.test.ts observes a minute of this from
  * outside.)
  */
 import { describe, expect, it } from 'vitest';

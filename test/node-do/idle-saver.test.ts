@@ -1,6 +1,6 @@
 /** A member saves its changes when it goes idle, but not between the appends of a busy tenant. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { nodeLoad } from '../../src/common/cluster/node-load.ts';
+import { nodeLoad } from '../../self-hosted/common/node-load.ts';
 import { IdleSaver } from '../../src/node-do/member/idle-saver.ts';
 import type { Platform } from '../../src/node-do/platform.ts';
 

@@ -1,6 +1,6 @@
 /** Usage metering for the operator's bill, across instances that may stop at any time. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { nodeLoad } from '../../src/common/cluster/node-load.ts';
+import { nodeLoad } from '../../self-hosted/common/node-load.ts';
 import { TenantSettings_State as State } from '../../src/common/gen/tenant_pb.js';
 import type { CountedDay, CountedUse } from '../../src/common/reports/usage.ts';
 import { tenantChange } from '../kv/tenant/support.ts';

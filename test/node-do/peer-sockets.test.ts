@@ -1,15 +1,19 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import type { NodesEnv } from '../../src/common/cluster/nodes.ts';
-import { type MemberName, parseMemberName } from '../../src/common/protocol/member.ts';
-import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
-import { type Link, largeBytes } from '../../src/node-do/network/link.ts';
+import type { NodesEnv } from '../../self-hosted/common/nodes.ts';
 import {
   closeAllSockets,
   socketsMax,
   takePermit,
-} from '../../src/self-hosted/member/open-sockets.ts';
-import { busyCalls, PeerSocket, serveSocket } from '../../src/self-hosted/member/peer-sockets.ts';
-import { RemotePeers } from '../../src/self-hosted/member/remote-peers.ts';
+} from '../../self-hosted/worker/member/open-sockets.ts';
+import {
+  busyCalls,
+  PeerSocket,
+  serveSocket,
+} from '../../self-hosted/worker/member/peer-sockets.ts';
+import { RemotePeers } from '../../self-hosted/worker/member/remote-peers.ts';
+import { type MemberName, parseMemberName } from '../../src/common/protocol/member.ts';
+import { enterIsolate, Isolate } from '../../src/common/runtime/isolate.ts';
+import { type Link, largeBytes } from '../../src/node-do/network/link.ts';
 
 beforeEach(() => {
   vi.useFakeTimers();

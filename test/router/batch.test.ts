@@ -5,6 +5,7 @@
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { batchMax } from '../../etcd/worker/batch.ts';
 import {
   BatchAnswersSchema,
   type BatchedCallSchema,
@@ -19,8 +20,7 @@ import {
   RangeResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
 import type { TenantId } from '../../src/common/protocol/member.ts';
-import { batchMax } from '../../src/router/etcd/batch.ts';
-import { countsOf } from '../../src/router/etcd/rpc-counts.ts';
+import { countsOf } from '../../src/router/http/rpc-counts.ts';
 import { frames } from '../support/frames.ts';
 import { createRouter } from '../support/router.ts';
 import {

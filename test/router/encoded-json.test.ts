@@ -10,6 +10,7 @@ import {
 } from '@bufbuild/protobuf';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
+import { encodedToJson } from '../../etcd/worker/encoded-json.ts';
 import { MemberListResponseSchema } from '../../src/common/gen/cluster_pb.js';
 import { AlarmResponseSchema, StatusResponseSchema } from '../../src/common/gen/maintenance_pb.js';
 import {
@@ -19,7 +20,6 @@ import {
   RangeResponseSchema,
   TxnResponseSchema,
 } from '../../src/common/gen/rpc_pb.js';
-import { encodedToJson } from '../../src/router/etcd/encoded-json.ts';
 
 const depthMax = 4;
 

@@ -1,14 +1,14 @@
 /** Decoding of request bodies. */
 import { create, toBinary, toJsonString } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
+import { JsonPayload, ProtobufPayload } from '../../etcd/worker/format.ts';
 import {
   LeaseRevokeRequestSchema,
   PutRequestSchema,
   TxnRequestSchema,
 } from '../../src/common/gen/rpc_pb.js';
 import { maxTxnOpsInAll } from '../../src/common/protocol/limits.ts';
-import { BadMessage } from '../../src/router/etcd/bad-message.ts';
-import { JsonPayload, ProtobufPayload } from '../../src/router/etcd/format.ts';
+import { BadMessage } from '../../src/router/http/bad-message.ts';
 
 const request = create(PutRequestSchema, { key: new Uint8Array([1]), lease: -1n });
 const encoded = toBinary(PutRequestSchema, request);

@@ -6,10 +6,10 @@
 import { toBinary } from '@bufbuild/protobuf';
 import * as fc from 'fast-check';
 import { beforeEach, expect, test } from 'vitest';
+import { readMessage } from '../../etcd/worker/json-message.ts';
 import { PutRequestSchema, RangeRequestSchema } from '../../src/common/gen/rpc_pb.js';
-import { BadMessage } from '../../src/router/etcd/bad-message.ts';
-import { decodeBase64 } from '../../src/router/etcd/base64.ts';
-import { readMessage } from '../../src/router/etcd/json-message.ts';
+import { BadMessage } from '../../src/router/http/bad-message.ts';
+import { decodeBase64 } from '../../src/router/http/base64.ts';
 import { percentDecode } from '../../src/router/http/query.ts';
 import { beginIsolate } from '../support/isolate.ts';
 import { createRouter } from '../support/router.ts';

@@ -2,8 +2,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { readMessage } from '../../etcd/worker/json-message.ts';
 import { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
-import { readMessage } from '../../src/router/etcd/json-message.ts';
 
 const read = (text: string) => readMessage(TxnRequestSchema, text);
 const putOf = (fields: string) => `{"success":[{"requestPut":{${fields}}}]}`;

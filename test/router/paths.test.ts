@@ -1,7 +1,7 @@
 /** Paths are normalized as by Go's mux, for clients whose base URL ends with a slash. */
 
 import { expect, test } from 'vitest';
-import { normalizePath } from '../../src/router/etcd/paths.ts';
+import { normalizePath } from '../../src/router/http/paths.ts';
 import { createRouter } from '../support/router.ts';
 import { fakeMembers, useColdIsolate } from './support/members.ts';
 import { RealLeader } from './support/real-leader.ts';

@@ -3,9 +3,9 @@
 
 import { expect, it, vi } from 'vitest';
 import { connect } from '../../client/index.ts';
+import { gate } from '../../self-hosted/worker/routing/admission/gate.ts';
 import { sleep } from '../../src/common/runtime/clock.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { gate } from '../../src/self-hosted/routing/admission/gate.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { releasedClient } from '../support/released-client.ts';
 import { createRouter } from '../support/router.ts';

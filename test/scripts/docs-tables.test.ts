@@ -1,9 +1,9 @@
 /** The manual's generated tables match the source. */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { variablesHelp } from '../../cli/settings.ts';
 import { pagesWithTables, withFreshTables } from '../../scripts/docs-tables.ts';
 import { withPrefixes } from '../../scripts/tables/variables.ts';
+import { variablesHelp } from '../../self-hosted/node/settings.ts';
 import { settings } from '../../src/common/settings/settings.ts';
 
 test.each(pagesWithTables())('$path is up to date; if not, run npm run gen', async ({ text }) => {

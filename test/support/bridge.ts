@@ -37,7 +37,14 @@ export async function startBridge(
   args: readonly string[] = [],
   port = 0,
 ): Promise<Bridge> {
-  const all = ['cli/bridge/main.ts', '--target', target, '--listen', `127.0.0.1:${port}`, ...args];
+  const all = [
+    'etcd/node/bridge/main.ts',
+    '--target',
+    target,
+    '--listen',
+    `127.0.0.1:${port}`,
+    ...args,
+  ];
   const child = spawn(process.execPath, all);
   let log = '';
   const ended = once(child, 'close').then(([code]) => code as number | null);

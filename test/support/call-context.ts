@@ -2,7 +2,7 @@
  * Returns a bridge call context for tests in which the caller does not matter: anonymous, and
  * without a deadline.
  */
-import type { CallContext } from '../../cli/bridge/common/call-context.ts';
+import type { CallContext } from '../../etcd/node/bridge/common/call-context.ts';
 
 export function testCallContext(more: Partial<CallContext> = {}): CallContext {
   const { signal = new AbortController().signal } = more;

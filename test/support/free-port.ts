@@ -7,7 +7,7 @@
 import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { arePortsFree } from '../../cli/serving/free-port.ts';
+import { arePortsFree } from '../../self-hosted/node/serving/free-port.ts';
 
 const host = '127.0.0.1';
 /**

@@ -4,13 +4,13 @@ import {
   AdmissionControl,
   type AdmissionLimits,
   admissionLimits,
-} from '../../cli/bridge/grpc/admission.ts';
-import { createServer, unaryRpcs } from '../../cli/bridge/grpc/server.ts';
-import { type SessionHandlers, watchSessions } from '../../cli/bridge/grpc/sessions.ts';
-import { Streams } from '../../cli/bridge/grpc/streams.ts';
-import { Connections } from '../../cli/bridge/listener/connections.ts';
-import { Metrics } from '../../cli/bridge/metrics.ts';
-import type { Upstream } from '../../cli/bridge/upstream/upstream.ts';
+} from '../../etcd/node/bridge/grpc/admission.ts';
+import { createServer, unaryRpcs } from '../../etcd/node/bridge/grpc/server.ts';
+import { type SessionHandlers, watchSessions } from '../../etcd/node/bridge/grpc/sessions.ts';
+import { Streams } from '../../etcd/node/bridge/grpc/streams.ts';
+import { Connections } from '../../etcd/node/bridge/listener/connections.ts';
+import { Metrics } from '../../etcd/node/bridge/metrics.ts';
+import type { Upstream } from '../../etcd/node/bridge/upstream/upstream.ts';
 import { oneTarget } from './stub-service.ts';
 
 const hour = 3_600_000;

@@ -2,11 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Certificates } from '../../cli/serving/certificates.ts';
-import type { Node } from '../../cli/serving/cluster-file.ts';
-import { joinCluster } from '../../cli/serving/founding.ts';
-import type { NodeOptions } from '../../cli/serving/node-options.ts';
-import type { NodeSettings } from '../../cli/serving/workerd-config.ts';
+import type { Certificates } from '../../cli/system/certificates.ts';
+import type { Node } from '../../self-hosted/node/serving/cluster-file.ts';
+import { joinCluster } from '../../self-hosted/node/serving/founding.ts';
+import type { NodeOptions } from '../../self-hosted/node/serving/node-options.ts';
+import type { NodeSettings } from '../../self-hosted/node/serving/workerd-config.ts';
 import { freePort } from './free-port.ts';
 import { type Server, type ServerOptions, startServer } from './server.ts';
 

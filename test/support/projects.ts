@@ -1,6 +1,6 @@
 /** The files of each Vitest project. test/methods/architecture/ci.test.ts checks that they leave none out. */
 export const projectFiles = {
-  bridge: ['test/cli/bridge/**/*.test.ts'],
+  bridge: ['test/etcd/bridge/**/*.test.ts'],
   workerd: ['test/{embed,node-do}/workerd/**/*.test.ts'],
   e2e: ['test/{e2e,methods/cloudflare}/**/*.test.ts'],
   /** These need installed programs, so they have their own configuration. */

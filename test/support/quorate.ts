@@ -1,10 +1,10 @@
 /** The client commands of `quorate`, without the build that the whole program needs. */
 
 import { Command } from 'commander';
-import { useOneLineErrors } from '../../cli/bridge/one-line-errors.ts';
 import { argumentsAsGiven } from '../../cli/commands/arguments.ts';
 import { defineClient } from '../../cli/commands/define.ts';
-import { etcdCommands } from '../../cli/etcd-commands.ts';
+import { useOneLineErrors } from '../../cli/system/one-line-errors.ts';
+import { etcdCommands } from '../../etcd/node/commands.ts';
 
 const program = new Command('quorate');
 useOneLineErrors(program);

@@ -7,7 +7,7 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
-import { splitAddress } from '../../cli/bridge/listener/address.ts';
+import { splitAddress } from '../../etcd/node/bridge/listener/address.ts';
 import { frame } from '../../src/common/protocol/encoding/frames.ts';
 
 /** `from` is the client address that the bridge sees. */

@@ -1,11 +1,11 @@
 /** The routing for an env that a test builds itself, without an entry point. */
 
-import type { NodesEnv } from '../../src/common/cluster/nodes.ts';
+import type { NodesEnv } from '../../self-hosted/common/nodes.ts';
+import { nodeRouting } from '../../self-hosted/worker/node-routing.ts';
 import { configOf, isSelfHosted } from '../../src/common/settings/config.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { cloudflareRouting } from '../../src/group/routing.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
-import { nodeRouting } from '../../src/self-hosted/node-routing.ts';
 
 /** The env of a router that may be a self-hosted node's. */
 export type AnyEnv = RouterEnv & NodesEnv;

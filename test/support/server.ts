@@ -8,15 +8,15 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { backupSettings } from '../../cli/serving/backup-settings.ts';
-import type { NodeSettings, WorkerCode } from '../../cli/serving/workerd-config.ts';
+import { backupSettings } from '../../cli/system/backup-settings.ts';
+import { buildWorker } from '../../scripts/build-worker.ts';
+import type { NodeSettings, WorkerCode } from '../../self-hosted/node/serving/workerd-config.ts';
 import {
   type Service,
   type ServiceSettings,
   startService,
-} from '../../cli/serving/workerd-process.ts';
-import { telemetryIn } from '../../cli/telemetry.ts';
-import { buildWorker } from '../../scripts/build-worker.ts';
+} from '../../self-hosted/node/serving/workerd-process.ts';
+import { telemetryIn } from '../../self-hosted/node/telemetry.ts';
 import { freePort } from './free-port.ts';
 import { checkTimers } from './stopped-timers.ts';
 

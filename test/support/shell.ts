@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { spawnGuard } from '../../cli/serving/guard.ts';
+import { spawnGuard } from '../../self-hosted/node/serving/guard.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const stepWithinMs = 240_000;

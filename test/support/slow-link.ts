@@ -1,7 +1,7 @@
 /** A TCP relay on 127.0.0.1 that delays both directions, as a network of that length would. */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { splitAddress } from '../../cli/bridge/listener/address.ts';
+import { splitAddress } from '../../etcd/node/bridge/listener/address.ts';
 
 export interface SlowLink {
   readonly address: string;

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
-import { Targets } from '../../cli/bridge/upstream/targets.ts';
+import { Targets } from '../../etcd/node/bridge/upstream/targets.ts';
 import { protobufType } from '../../src/common/protocol/encoding/frames.ts';
 
 export type StubHandler = (

@@ -10,7 +10,7 @@ import {
   type Scratch,
   scratchLifetimeMs,
 } from '../../../src/common/protocol/drill.ts';
-import { isLoopback } from '../../serving/urls.ts';
+import { isLoopback } from '../../system/urls.ts';
 import { type Connection, selectedTenant } from '../connection.ts';
 import { type DeepOptions, measure } from '../deep/check.ts';
 import { Load } from '../deep/load.ts';

@@ -3,7 +3,7 @@
 import { ReadableStream } from 'node:stream/web';
 import type { Command } from 'commander';
 import { QuorateError } from '../../../client/index.ts';
-import { limitYoungGeneration } from '../../serving/young-generation.ts';
+import { limitYoungGeneration } from '../../system/young-generation.ts';
 import { type Connection, selectedTenant } from '../connection.ts';
 import { integer, warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';

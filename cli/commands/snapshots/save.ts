@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { type Command, Option } from 'commander';
 import { BadSnapshot } from '../../../src/backup/format.ts';
 import { decodeText } from '../../../src/common/util/text.ts';
-import { limitYoungGeneration } from '../../serving/young-generation.ts';
+import { limitYoungGeneration } from '../../system/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { momentHelp } from '../history.ts';

@@ -4,7 +4,7 @@ import { lstat, open, realpath, rename, rm } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import { Export, type ExportOptions } from '../../../src/transfer/export.ts';
 import { syntaxOfName } from '../../../src/transfer/formats.ts';
-import { limitYoungGeneration } from '../../serving/young-generation.ts';
+import { limitYoungGeneration } from '../../system/young-generation.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';
 import { writeOutput } from '../output.ts';

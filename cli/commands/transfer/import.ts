@@ -9,7 +9,7 @@ import {
   type ReadOptions,
   readKeyFile,
 } from '../../../src/transfer/read-file.ts';
-import { limitYoungGeneration } from '../../serving/young-generation.ts';
+import { limitYoungGeneration } from '../../system/young-generation.ts';
 import { textOf } from '../arguments.ts';
 import type { Connection } from '../connection.ts';
 import { warn } from '../flags.ts';

@@ -56,7 +56,7 @@ const registryTexts: typeof reasonTexts = {
   'no-leader': 'it has lost its quorum',
 };
 
-/** The reasons that follow from lost nodes (self-hosted/endpoints/outage-alerts.ts). Every alert for the registry lists them, or it would clear them. */
+/** The reasons that follow from lost nodes (self-hosted/worker/endpoints/outage-alerts.ts). Every alert for the registry lists them, or it would clear them. */
 export const nodeOutage = perIsolate(() => ({ reasons: [] as Reason[] }));
 
 export const alertReconciler: Reconciler = {

@@ -69,7 +69,7 @@ export class WriteGuard {
       ...platform,
       transaction: (work) => attempt(() => platform.transaction(work)),
       write: (work) => attempt(() => platform.write(work)),
-      // An alarm is a write too. Every member is woken when there is room again (entrypoints/disk.ts).
+      // An alarm is a write too. Every member is woken when there is room again (self-hosted/worker/entrypoints/disk.ts).
       setAlarm: (at) => {
         if (!platform.isDiskFull()) platform.setAlarm(at);
       },

@@ -123,7 +123,7 @@ export class MaintenanceService {
     }
   }
 
-  /** Cloudflare manages its files itself. On a self-hosted node, see cli/serving/defragment.ts. */
+  /** Cloudflare manages its files itself. On a self-hosted node, see self-hosted/node/serving/defragment.ts. */
   private async defragment(deadline: number): Promise<MemberReply> {
     const { member } = this;
     const { disk, log } = this.platform;

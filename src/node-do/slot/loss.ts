@@ -1,7 +1,7 @@
 /**
  * A lost database is never a new tenant. SQLite opens a missing or emptied file as a new database, and a file
  * without its write-ahead log as an older one. So a slot compares its database with a note that is stored
- * elsewhere (common/cluster/slot-notes.ts), and which is never ahead of what was durable.
+ * elsewhere (self-hosted/common/slot-notes.ts), and which is never ahead of what was durable.
  *
  * A slot that has lost data acts as if it had a tombstone. It writes nothing until its group adds it again, so
  * an operator can still put the file back, or accept the loss by deleting the note.

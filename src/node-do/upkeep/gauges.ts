@@ -1,4 +1,4 @@
-/** Keeps a member's gauges current, so that a scrape of its node need not wake it (common/cluster/local-members.ts). */
+/** Keeps a member's gauges current, so that a scrape of its node need not wake it (self-hosted/common/local-members.ts). */
 
 import { AlarmType } from '../../common/gen/maintenance_pb.js';
 import { systemTenant, tenantPattern } from '../../common/protocol/member.ts';

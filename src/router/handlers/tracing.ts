@@ -1,7 +1,7 @@
 import { rpcAt } from '../../common/etcd/rpcs.ts';
 import { adminRoutes } from '../admin/table.ts';
 import type { RequestContext } from '../admission.ts';
-import { batchPath } from '../etcd/paths.ts';
+import { batchPath } from '../http/paths.ts';
 import { RequestTrace } from '../request-trace.ts';
 import { routes } from '../rest/table.ts';
 

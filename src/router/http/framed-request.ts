@@ -1,4 +1,4 @@
-/** A request that has arrived as a frame (self-hosted/endpoints/frames.ts). It has only those parts of a Request that its routes use. */
+/** A request that has arrived as a frame (self-hosted/worker/endpoints/frames.ts). It has only those parts of a Request that its routes use. */
 
 import type { RequestHead } from '../../common/protocol/encoding/relay-frames.ts';
 import { steadyMs } from '../../common/runtime/clock.ts';

@@ -3,7 +3,7 @@
  *
  * workerd would build it from the `Host` header, and reject a request without one, such as
  * HAProxy's default health check. Its client sockets therefore pass on the request target as it is
- * (cli/serving/workerd-config.ts).
+ * (self-hosted/node/serving/workerd-config.ts).
  */
 
 /** workerd sets this header if the client has connected with TLS, to workerd or to the bridge. */

@@ -10,7 +10,7 @@ import type { TenantId } from '../../common/protocol/member.ts';
 import { spanCounts } from '../../common/tracing/otlp.ts';
 import { counters, requestCounts } from '../../group/counters.ts';
 import type { RouterEnv } from '../env.ts';
-import { countsOf, durationBounds, type RpcCounts, totalRpcCounts } from '../etcd/rpc-counts.ts';
+import { countsOf, durationBounds, type RpcCounts, totalRpcCounts } from '../http/rpc-counts.ts';
 import { isDiskFull } from '../node-reports.ts';
 import { type Distribution, family, histogram, type Labels, type Sample } from './text.ts';
 

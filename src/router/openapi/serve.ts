@@ -4,7 +4,7 @@
  */
 
 import { adminRoutes } from '../admin/table.ts';
-import { getOnly, pageNotFound } from '../etcd/headers.ts';
+import { getOnly, pageNotFound } from '../http/headers.ts';
 import { routes } from '../rest/table.ts';
 import { chapterAt, indexOf } from './book.ts';
 import { describeRoutes, type OpenApi } from './document.ts';

@@ -5,8 +5,8 @@
 import * as v from 'valibot';
 import { maxMessageBytes } from '../../common/protocol/limits.ts';
 import { decodeText } from '../../common/util/text.ts';
-import { hasTooManyValues, valuesMax } from '../etcd/json-text.ts';
 import { type Body, type BodySource, loginBytesMax, readBody } from '../http/body.ts';
+import { hasTooManyValues, valuesMax } from '../http/json-text.ts';
 import type { Call } from './call.ts';
 import { Refusal } from './problems.ts';
 

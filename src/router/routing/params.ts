@@ -4,7 +4,7 @@
  */
 import { maxRequestTimeoutMs } from '../../common/protocol/limits.ts';
 import { parseDuration } from '../../group/deadline.ts';
-import { decodeBase64 } from '../etcd/base64.ts';
+import { decodeBase64 } from '../http/base64.ts';
 import { percentDecode, utf8Text } from '../http/query.ts';
 import { Refusal } from './problems.ts';
 

@@ -778,7 +778,7 @@ describe('check', () => {
 
 describe("etcd's snapshot", () => {
   /** Saved by etcd 3.4 at revision 7. `alice` may read `app/`, and `app/lock` has a lease. */
-  const fixture = 'test/cli/etcd-file/etcd-3.4.db.gz';
+  const fixture = 'test/etcd/etcd-file/etcd-3.4.db.gz';
   const snapshot = gunzipSync(readFileSync(fixture));
 
   async function logIn(tenant: string, name: string, password: string): Promise<string> {

@@ -1,6 +1,6 @@
 import { build } from 'esbuild';
-import type { WorkerCode } from '../../../cli/serving/workerd-config.ts';
 import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
+import type { WorkerCode } from '../../../self-hosted/node/serving/workerd-config.ts';
 
 /** The free plan's limits are the stricter ones in every respect, so they are the default. `LIMITS_PLAN=paid` selects the others. */
 export async function limitedWorker(variables: Record<string, string> = {}): Promise<WorkerCode> {

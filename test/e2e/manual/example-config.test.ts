@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
-import { arePortsFree } from '../../../cli/serving/free-port.ts';
+import { arePortsFree } from '../../../self-hosted/node/serving/free-port.ts';
 import { freePort } from '../../support/free-port.ts';
 import { Program } from '../../support/program.ts';
 import { startStubService } from '../../support/stub-service.ts';

@@ -31,7 +31,7 @@ const filesIn = (name: string) =>
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'quorate-release-'));
-  for (const file of ['scripts/release.ts', 'cli/serving/guard.ts'])
+  for (const file of ['scripts/release.ts', 'self-hosted/node/serving/guard.ts'])
     cpSync(join(import.meta.dirname, '..', '..', '..', file), join(root, file));
   writeFileSync(join(root, 'package.json'), '{"version":"1.2.3","type":"module"}');
   for (const name of ['node_modules/.bin', 'tmp']) mkdirSync(join(root, name), { recursive: true });

@@ -1,7 +1,7 @@
 /** Builds a Worker whose clock starts at another time, so that a recording behaves as it did when it was made. */
 import { build } from 'esbuild';
-import type { WorkerCode } from '../../../cli/serving/workerd-config.ts';
 import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
+import type { WorkerCode } from '../../../self-hosted/node/serving/workerd-config.ts';
 
 /** `source` declares the class `Member` and the handler `router`. Its imports are relative to `checkout`. */
 export async function workerAt(

@@ -5,9 +5,9 @@
  * linearizable.
  */
 import { expect, it, vi } from 'vitest';
-import type { WorkerCode } from '../../../cli/serving/workerd-config.ts';
 import { kvNamespace } from '../../../client/entries/kv.ts';
 import { connect } from '../../../client/index.ts';
+import type { WorkerCode } from '../../../self-hosted/node/serving/workerd-config.ts';
 import { Gateway } from '../../support/gateway.ts';
 import { mixedWorker, type Stage } from '../../support/mixed-worker.ts';
 import { NodesLoad } from '../../support/nodes-load.ts';

@@ -1,4 +1,4 @@
-/** The state machine's side of a migration from etcd. test/cli/migrate.test.ts runs whole migrations. */
+/** The state machine's side of a migration from etcd. test/etcd/migrate.test.ts runs whole migrations. */
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import {

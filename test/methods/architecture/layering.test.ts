@@ -91,7 +91,7 @@ describe('the rules themselves', () => {
     ['src/router/app.ts', `import { x } from '../../cli/serving/urls.ts';`],
     ['src/kv/store.ts', `import { x } from '../transfer/import.ts';`],
     ['client/index.ts', `import { x } from '../src/common/util/text.ts';`],
-    ['cli/bridge/run.ts', `import { x } from '../commands/run.ts';`],
+    ['etcd/node/bridge/run.ts', `import { x } from '../commands/run.ts';`],
     ['src/group/send.ts', `import { gate } from '../self-hosted/routing/admission/gate.ts';`],
     ['src/group/send.ts', `import { ownEnv } from '../entrypoints/config.ts';`],
     ['src/group/send.ts', `import { nodeList } from '../common/cluster/node-list.ts';`],

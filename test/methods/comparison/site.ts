@@ -3,7 +3,7 @@ import { Cloud } from '../../../bench/app/cloud.ts';
 import type { EmulatedObject } from '../../../bench/app/object.ts';
 import { EmulatedSql } from '../../../bench/app/storage.ts';
 import type { Region } from '../../../cli/commands/drill/assumed.ts';
-import { plainVariables } from '../../../cli/serving/workerd-config.ts';
+import { plainVariables } from '../../../self-hosted/node/serving/workerd-config.ts';
 import { ownBindingsName } from '../../../src/common/settings/config.ts';
 import type { QuorateEnv } from '../../../src/embed/open-store.ts';
 import { seedRandomValues } from '../../sim/virtual-crypto.ts';

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parseAllDocuments } from 'yaml';
-import { defineServe } from '../../../cli/serve.ts';
+import { defineServe } from '../../../self-hosted/node/serve.ts';
 import { type Bridge, startBridge } from '../../support/bridge.ts';
 import { ControlPlane, create, follow, kubernetesVersion } from '../../support/kubernetes.ts';
 import { type Server, startServer } from '../../support/server.ts';

@@ -1,4 +1,4 @@
-/** `quorate migrate` from a real etcd. test/cli/migrate.test.ts has the cases that need no network. */
+/** `quorate migrate` from a real etcd. test/etcd/migrate.test.ts has the cases that need no network. */
 
 import { describe, expect, it } from 'vitest';
 import { startBridge } from '../../support/bridge.ts';

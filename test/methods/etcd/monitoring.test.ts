@@ -15,8 +15,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { Node as Peer } from '../../../cli/serving/cluster-file.ts';
-import { objectIdOf } from '../../../cli/serving/database-files.ts';
+import type { Node as Peer } from '../../../self-hosted/node/serving/cluster-file.ts';
+import { objectIdOf } from '../../../self-hosted/node/serving/database-files.ts';
 import { folderOf } from '../../../src/backup/saved.ts';
 import { certPath } from '../../support/cert-path.ts';
 import { freePort } from '../../support/free-port.ts';

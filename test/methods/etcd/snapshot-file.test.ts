@@ -73,7 +73,7 @@ describe.skipIf(etcdVersion() === null)("etcd's snapshot file", () => {
   });
 
   it('is returned by `etcdctl snapshot save` through a bridge, with the passwords that came from etcd', async () => {
-    await quorate('users', 'restore', 'test/cli/etcd-file/etcd-3.4.db.gz');
+    await quorate('users', 'restore', 'test/etcd/etcd-file/etcd-3.4.db.gz');
     const flags = ['--tenant', 'users', '--snapshot-format', 'etcd'];
     const bridge = await startBridge(server.url, flags);
     const [root, saved] = [['--user', 'root:sesame'], file('users.db')];

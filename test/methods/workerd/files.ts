@@ -2,7 +2,7 @@
 export const workerdTests = [
   'test/embed/workerd/',
   'test/node-do/workerd/',
-  'test/cli/serving/',
+  'test/self-hosted/serving/',
   ...[
     'http/call-sockets',
     'nodes/certificate-renewal',

@@ -2,7 +2,7 @@
 import { env, runInDurableObject } from 'cloudflare:test';
 import { expect, it, vi } from 'vitest';
 import { RaftNode as DevNode } from '../../../scripts/dev/worker.ts';
-import { setDiskSpace } from '../../../src/common/cluster/disk.ts';
+import { setDiskSpace } from '../../../self-hosted/common/disk.ts';
 import { ownBindingsName } from '../../../src/common/settings/config.ts';
 import { RaftNode } from '../../../src/index.ts';
 import type { Platform } from '../../../src/node-do/platform.ts';

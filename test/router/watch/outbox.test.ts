@@ -1,8 +1,8 @@
 /** The outbox queues a watch stream's responses while an earlier one is in flight. */
 import { create } from '@bufbuild/protobuf';
 import { beforeEach, expect, it } from 'vitest';
+import { WatchOutbox } from '../../../etcd/worker/watch-outbox.ts';
 import { type WatchResponse, WatchResponseSchema } from '../../../src/common/gen/rpc_pb.js';
-import { WatchOutbox } from '../../../src/router/etcd/watch-outbox.ts';
 
 const sent: string[] = [];
 let arrive: (() => void)[];

@@ -2,6 +2,7 @@
 
 import { create as createMessage } from '@bufbuild/protobuf';
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { notifyEveryMs, notifyHeader } from '../../../etcd/worker/watch-interval.ts';
 import {
   WatchCancelRequestSchema,
   WatchCreateRequestSchema,
@@ -12,7 +13,6 @@ import {
 import { defaultTenant } from '../../../src/common/protocol/member.ts';
 import { anonymous } from '../../../src/group/credentials.ts';
 import { WatchSession } from '../../../src/group/watch/session.ts';
-import { notifyEveryMs, notifyHeader } from '../../../src/router/etcd/watch-interval.ts';
 import { EtcdWatchStream } from '../../../src/watch/etcd-stream.ts';
 import { bytes, del, set } from '../../kv/support.ts';
 import { createRouter } from '../../support/router.ts';

@@ -3,12 +3,15 @@
  * nodes are still down, and ends with all listed nodes running.
  */
 
-import { nodeList, slotOfJoined, spareSlotsAt } from '../../../src/common/cluster/node-list.ts';
+import { nodeList, slotOfJoined, spareSlotsAt } from '../../../self-hosted/common/node-list.ts';
+import { desiredVoters } from '../../../self-hosted/worker/control/voters.ts';
+import {
+  beginRebuild,
+  finishRebuild,
+} from '../../../self-hosted/worker/endpoints/rebuild/cluster.ts';
 import { foundingSlots, informedSlotsMin } from '../../../src/common/protocol/limits.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../../src/common/protocol/member.ts';
-import { desiredVoters } from '../../../src/control/nodes/voters.ts';
 import type { RouterEnv } from '../../../src/router/env.ts';
-import { beginRebuild, finishRebuild } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import { Bucket, Deployment, hour, minute } from '../disaster.ts';
 import { recoverLaggingRegistry, restoreWithoutNode } from './bad-days.ts';
 import { withTraffic } from './clients.ts';

@@ -1,6 +1,6 @@
 /** Changes the nodes of a self-hosted cluster with the requests that etcdctl and a joining node send. */
-import { type NodeList, nodeList } from '../../../src/common/cluster/node-list.ts';
-import { admitNode, joiningPath } from '../../../src/self-hosted/endpoints/admit-node.ts';
+import { type NodeList, nodeList } from '../../../self-hosted/common/node-list.ts';
+import { admitNode, joiningPath } from '../../../self-hosted/worker/endpoints/admit-node.ts';
 import { stopNode } from './faults.ts';
 import { hasSoundMajority, needsOperator, recordHarm } from './members.ts';
 import { type Run, Violation } from './run.ts';

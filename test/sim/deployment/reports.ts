@@ -3,8 +3,12 @@
  * registry also loses reports that it has accepted.
  */
 import { create } from '@bufbuild/protobuf';
+import { nodeList } from '../../../self-hosted/common/node-list.ts';
+import {
+  beginRebuild,
+  finishRebuild,
+} from '../../../self-hosted/worker/endpoints/rebuild/cluster.ts';
 import { isUpToDate } from '../../../src/backup/rule.ts';
-import { nodeList } from '../../../src/common/cluster/node-list.ts';
 import { RangeRequestSchema } from '../../../src/common/gen/rpc_pb.js';
 import { skippedRevisions } from '../../../src/common/protocol/limits.ts';
 import { systemTenant } from '../../../src/common/protocol/member.ts';
@@ -14,7 +18,6 @@ import { prefixEnd } from '../../../src/control/registry.ts';
 import { usageKey } from '../../../src/control/rows/record.ts';
 import { drain } from '../../../src/kv/reads/range.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
-import { beginRebuild, finishRebuild } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
 import type { Cluster } from '../cluster.ts';
 import { hour, minute } from '../disaster.ts';
 import { loseRegistryEntries } from './bad-days.ts';

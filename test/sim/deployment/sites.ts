@@ -16,15 +16,18 @@ import {
   nodeList,
   nodeOf,
   suffixOf,
-} from '../../../src/common/cluster/node-list.ts';
+} from '../../../self-hosted/common/node-list.ts';
 import {
   nodeHeaders,
   pingStatus,
   rebuildPaths,
   slotsPath,
   tenantsPath,
-} from '../../../src/common/cluster/nodes.ts';
-import { slotNotesDirectory } from '../../../src/common/cluster/slot-notes.ts';
+} from '../../../self-hosted/common/nodes.ts';
+import { slotNotesDirectory } from '../../../self-hosted/common/slot-notes.ts';
+import { rebuildState } from '../../../self-hosted/worker/endpoints/rebuild/cluster.ts';
+import { nodeHosting } from '../../../self-hosted/worker/member/hosting.ts';
+import { nodeRouting } from '../../../self-hosted/worker/node-routing.ts';
 import { Tombstone_Kind } from '../../../src/common/gen/peer_pb.js';
 import { regionOfSlot } from '../../../src/common/placement/location-hints.ts';
 import {
@@ -47,9 +50,6 @@ import { loadIdentity } from '../../../src/node-do/storage/identity.ts';
 import type { RouterOptions } from '../../../src/router/env.ts';
 import { exchangeTasks } from '../../../src/router/procedures/exchange.ts';
 import { serveProcedure } from '../../../src/router/procedures/route.ts';
-import { rebuildState } from '../../../src/self-hosted/endpoints/rebuild/cluster.ts';
-import { nodeHosting } from '../../../src/self-hosted/member/hosting.ts';
-import { nodeRouting } from '../../../src/self-hosted/node-routing.ts';
 import { InvocationMeter } from '../../support/platform-limits.ts';
 import { createRouter } from '../../support/router.ts';
 import type { AnyEnv } from '../../support/routing.ts';

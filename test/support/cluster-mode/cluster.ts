@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { build } from 'esbuild';
-import { workerdPath } from '../../../cli/serving/workerd-process.ts';
 import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
+import { workerdPath } from '../../../self-hosted/node/serving/workerd-process.ts';
 import { startSeaweed } from '../seaweed.ts';
 import { startSlowLink } from '../slow-link.ts';
 

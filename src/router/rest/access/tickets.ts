@@ -26,7 +26,7 @@ import { asIdentity, setVerifiedCredentials } from '../../auth/credentials.ts';
 import { signToken } from '../../auth/token-format.ts';
 import { type Claims, keyAgeMsMax, signingKey } from '../../auth/token-keys.ts';
 import type { RouterEnv } from '../../env.ts';
-import { decodeBase64 } from '../../etcd/base64.ts';
+import { decodeBase64 } from '../../http/base64.ts';
 import { type Call, checkCaller, json } from '../../routing/call.ts';
 import { problem, storeRefusal } from '../../routing/problems.ts';
 import { requestObject } from '../../routing/request-object.ts';

@@ -1,6 +1,0 @@
-/** What `quorate` adds to its client commands for etcd. */
-import type { EtcdCommands } from './commands/define.ts';
-import { etcdFiles } from './etcd-file/commands.ts';
-import { defineMigrate } from './migrate/define.ts';
-
-export const etcdCommands: EtcdCommands = { defineMigrate, files: etcdFiles };
