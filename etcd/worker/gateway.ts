@@ -226,7 +226,7 @@ async function retryInBatch(rpc: Rpc, { sendInBatch: _, ...call }: GatewayCall, 
   const { status } = refusal(failure);
   if (status >= 500) {
     const check = checkForDeletion(call, batchSelectorOf(call), status);
-    // As for HTTP (../../src/router/successor.ts), only an error that clients do not retry waits for the check.
+    // As for HTTP (src/router/successor.ts), only an error that clients do not retry waits for the check.
     if (status === 500) await check;
     else call.keepGoing(check);
   }

@@ -7,7 +7,7 @@ import { Metrics } from '../../etcd/node/bridge/metrics.ts';
 import { addEtcdRoutes } from '../../etcd/worker/routes.ts';
 import { registerMember } from '../../self-hosted/common/local-members.ts';
 import { processMetrics } from '../../self-hosted/node/serving/process-metrics.ts';
-import { nodeMetrics } from '../../self-hosted/worker/node-metrics.ts';
+import { nodeMetrics } from '../../self-hosted/worker/parts/node-metrics.ts';
 import type { TenantId } from '../../src/common/protocol/member.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { createRouter } from '../../src/router/app.ts';

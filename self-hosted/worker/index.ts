@@ -6,7 +6,7 @@ import { ownNodeName } from '../common/node-list.ts';
 import { DiskDoor as Disk } from './entrypoints/disk.ts';
 import { PeerDoor as Peer } from './entrypoints/peer.ts';
 import { nodeHosting } from './member/hosting.ts';
-import { nodeRouting } from './node-routing.ts';
+import { nodeRouting } from './parts/node-routing.ts';
 
 const node = { routing: nodeRouting, hosting: nodeHosting, nodeName: ownNodeName };
 

@@ -21,7 +21,7 @@ import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 
 import { backUp, keepRule } from '../../cli/commands/backup.ts';
 import { ProgressLine } from '../../cli/commands/snapshots/progress.ts';
 import { openSource } from '../../cli/commands/snapshots/source.ts';
-import { etcdFiles } from '../../etcd/node/etcd-file/commands.ts';
+import { etcdFiles } from '../../etcd/node/snapshot-files.ts';
 import { encodePart } from '../../src/backup/format.ts';
 import type { Tenant } from '../../src/common/protocol/responses/tenant.ts';
 import { backupKey, keyIdOfFile } from '../support/backup-keys.ts';

@@ -85,7 +85,9 @@ it.each([
     'control/registry.ts',
   ],
 ])('%s relies on %s in %s', (_reader, text, writer) => {
-  expect(readFileSync(writer.startsWith('cli/') ? writer : `src/${writer}`, 'utf8')).toMatch(text);
+  expect(readFileSync(/^(cli|etcd)\//.test(writer) ? writer : `src/${writer}`, 'utf8')).toMatch(
+    text,
+  );
 });
 
 it.each(['snapshot/receiver.ts', 'storage/loader.ts', 'storage/bytes.ts'])(

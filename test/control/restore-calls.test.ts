@@ -1,7 +1,7 @@
 // @module-tag long
 /** What each kind of copy does with scheduled calls, and what the operator learns of it. */
 import { describe, expect, test, vi } from 'vitest';
-import { nodeMetrics } from '../../self-hosted/worker/node-metrics.ts';
+import { nodeMetrics } from '../../self-hosted/worker/parts/node-metrics.ts';
 import { hour, minute } from '../sim/disaster.ts';
 import type { Vars } from '../sim/fleet.ts';
 import { Application } from './calls.ts';

@@ -2,7 +2,7 @@
 export const projectFiles = {
   bridge: ['test/etcd/bridge/**/*.test.ts'],
   workerd: ['test/{embed,node-do}/workerd/**/*.test.ts'],
-  e2e: ['test/{e2e,methods/cloudflare}/**/*.test.ts'],
+  e2e: ['test/{e2e,etcd/e2e,methods/cloudflare,self-hosted/nodes,self-hosted/serve}/**/*.test.ts'],
   /** These need installed programs, so they have their own configuration. */
   programs: ['test/methods/{etcd,browser}/**/*.test.ts'],
 };

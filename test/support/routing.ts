@@ -1,7 +1,7 @@
 /** The routing for an env that a test builds itself, without an entry point. */
 
 import type { NodesEnv } from '../../self-hosted/common/nodes.ts';
-import { nodeRouting } from '../../self-hosted/worker/node-routing.ts';
+import { nodeRouting } from '../../self-hosted/worker/parts/node-routing.ts';
 import { configOf, isSelfHosted } from '../../src/common/settings/config.ts';
 import type { GroupEnv } from '../../src/group/env.ts';
 import { cloudflareRouting } from '../../src/group/routing.ts';

@@ -1,6 +1,6 @@
 /**
  * The metrics of a node that the Worker cannot measure: CPU time, memory, open files, disk space and certificates. The Worker
- * requests them for each scrape (self-hosted/worker/node-metrics.ts).
+ * requests them for each scrape (self-hosted/worker/parts/node-metrics.ts).
  */
 import { execFile } from 'node:child_process';
 import { readFileSync, statfsSync } from 'node:fs';

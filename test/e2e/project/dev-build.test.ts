@@ -17,6 +17,8 @@ it('leaves no process or file behind if it stops during that build', async () =>
   const copied = [
     'src',
     'cli',
+    'etcd',
+    'self-hosted',
     'client',
     'console',
     'scripts',

@@ -5,11 +5,11 @@
  *   git worktree add --detach ../released db3db795a && (cd ../released && npm install)
  *   node test/e2e/released/make-code.ts ../released 0.13.0
  */
+
 import { readdirSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { type BuildOptions, build } from 'esbuild';
 import { workerBuild } from '../../../scripts/build-worker.ts';
-import { sourcePath } from '../../../scripts/source-path.ts';
 import { writeRecording } from './packed.ts';
 
 const [, , checkout, version] = process.argv;
@@ -22,8 +22,8 @@ async function bundle(contents: string, options: BuildOptions = {}): Promise<str
   return built.outputFiles?.[0]?.text ?? '';
 }
 
-const specifier = (path: string) => JSON.stringify(sourcePath(release, path));
-const entries = readdirSync(sourcePath(release, 'client/entries')).map((file) => `entries/${file}`);
+const specifier = (path: string) => JSON.stringify(resolve(release, path));
+const entries = readdirSync(resolve(release, 'client/entries')).map((file) => `entries/${file}`);
 const parts = {
   worker: () =>
     bundle("export * from './src/worker.ts'; export { default } from './src/worker.ts';"),

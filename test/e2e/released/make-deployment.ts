@@ -10,16 +10,16 @@
  * dc6c1eb (0.9.0), 7b5c3a5 (0.10.0), 908609e (0.11.0), b486e2d4 (0.12.0) and db3db795a (0.13.0).
  * Their tokens expire ten years after they were generated, which is the longest TTL that a token can have.
  */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import type { Client } from '../../../client/index.ts';
-import { sourcePath } from '../../../scripts/source-path.ts';
 import {
   adapterLimits,
   backupKey,
@@ -130,7 +130,7 @@ function hasUnsavedTransactions(path: string): boolean {
   return db.prepare(query).get(savedRevision) !== undefined;
 }
 
-const load = (path: string) => import(pathToFileURL(sourcePath(`${release}`, path)).href);
+const load = (path: string) => import(pathToFileURL(resolve(`${release}`, path)).href);
 
 const connectTo = async (tenantUrl: string) =>
   (await load('client/index.ts')).connect(tenantUrl, { token: variables.API_TOKEN });

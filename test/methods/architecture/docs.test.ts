@@ -18,7 +18,10 @@ const headingsOf = (page: string) =>
 
 describe('the documentation', () => {
   it('links only to files that exist', () => {
-    const pages = find('*.md', '{docs,cli,client,console,src,test,examples,bench}/**/*.md');
+    const pages = find(
+      '*.md',
+      '{docs,cli,client,console,etcd,self-hosted,src,test,examples,bench}/**/*.md',
+    );
     const broken = pages.flatMap((page) =>
       [...read(page).matchAll(/\]\(([^)#:]+)(?:#[^)]*)?\)/g)]
         .map(([, target = '']) => target)
@@ -30,13 +33,14 @@ describe('the documentation', () => {
   });
 
   it('links only to headings that exist', () => {
-    const broken = find('*.md', '{docs,cli,client,console,src}/**/*.md').flatMap((page) =>
-      [...read(page).matchAll(/\]\(([^)#:]*\.md)?#([^)]+)\)/g)]
-        .filter(([, target, id = '']) => {
-          const file = target ? join(dirname(page), target) : page;
-          return !headingsOf(file).includes(id);
-        })
-        .map(([link]) => `${page}: ${link}`),
+    const broken = find('*.md', '{docs,cli,client,console,etcd,self-hosted,src}/**/*.md').flatMap(
+      (page) =>
+        [...read(page).matchAll(/\]\(([^)#:]*\.md)?#([^)]+)\)/g)]
+          .filter(([, target, id = '']) => {
+            const file = target ? join(dirname(page), target) : page;
+            return !headingsOf(file).includes(id);
+          })
+          .map(([link]) => `${page}: ${link}`),
     );
     expect(broken).toEqual([]);
   });
@@ -55,7 +59,7 @@ describe('the documentation', () => {
 
   it('has every page that a comment refers to', () => {
     const sources = find(
-      '{cli,client,console,src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}',
+      '{cli,client,console,etcd,self-hosted,src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}',
     );
     const broken = sources.flatMap((source) =>
       [...read(source).matchAll(/(?<![\w/])docs\/[\w/-]+\.md\b/g)]
@@ -71,7 +75,7 @@ describe('the documentation', () => {
     const rows = [...page.matchAll(/^\|[^|]+\| (`[^|]+`) \| `([^`|]+)` \|$/gm)];
     const steps = [...page.matchAll(/`(\w+)`\s+\(`([\w/.-]+\.ts)`\)/g)];
     const wrong = [...rows, ...steps].flatMap(([, names = '', path = '']) => {
-      const file = path.startsWith('cli/') ? path : join('src', path);
+      const file = /^(cli|etcd|self-hosted)\//.test(path) ? path : join('src', path);
       if (!existsSync(join(root, file))) return [`no ${file}`];
       const source = read(file);
       return (names.match(/\w+/g) ?? [])

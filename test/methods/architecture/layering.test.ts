@@ -8,7 +8,7 @@ import { directoryCycles, importCycles, importsOf, layerOf, layers, violations }
 const sourceRoot = join(import.meta.dirname, '..', '..', '..');
 
 function sources(): string[] {
-  return findFiles('{cli,client,console,src}/**/*.{ts,tsx}', { cwd: sourceRoot })
+  return findFiles('{cli,client,console,etcd,self-hosted,src}/**/*.{ts,tsx}', { cwd: sourceRoot })
     .map((path) => path.replaceAll('\\', '/'))
     .filter((path) => !path.startsWith('src/common/gen/'));
 }
@@ -88,26 +88,32 @@ describe('the rules themselves', () => {
     ['src/worker.ts', `serve({ ...env, OPEN_DEFAULT: 'true' });`],
     ['src/control/x.ts', 'fetch(url, { signal: AbortSignal.timeout(1) });'],
     ['src/entrypoints/member.ts', `import { x } from './kv.ts';`],
-    ['src/router/app.ts', `import { x } from '../../cli/serving/urls.ts';`],
     ['src/kv/store.ts', `import { x } from '../transfer/import.ts';`],
     ['client/index.ts', `import { x } from '../src/common/util/text.ts';`],
-    ['etcd/node/bridge/run.ts', `import { x } from '../commands/run.ts';`],
-    ['src/group/send.ts', `import { gate } from '../self-hosted/routing/admission/gate.ts';`],
     ['src/group/send.ts', `import { ownEnv } from '../entrypoints/config.ts';`],
-    ['src/group/send.ts', `import { nodeList } from '../common/cluster/node-list.ts';`],
     ['src/group/send.ts', 'if (isSelfHosted(env)) wait();'],
     ['src/group/send.ts', 'if (env.DATA_FILES) measure();'],
-    ['src/node-do/raft-node.ts', `import { stubOf } from '../self-hosted/stubs.ts';`],
     ['src/node-do/raft-node.ts', `if (configOf(this.env).platform === 'dev') wait();`],
     ['src/node-do/raft-node.ts', 'const { nodes, members } = configOf(env);'],
     ['src/node-do/raft-node.ts', 'const { platform } = config;'],
     ['src/node-do/raft-node.ts', 'wait(configOf(this.currentEnv()).clusterId);'],
-    ['src/common/tracing/otlp.ts', `import { nodeList } from '../cluster/node-list.ts';`],
-    ['src/kv/store.ts', `import type { DiskSpace } from '../common/cluster/disk.ts';`],
     ['src/router/app.ts', `import { ownEnv } from '../entrypoints/config.ts';`],
-    ['src/router/app.ts', `import { gate } from '../self-hosted/routing/admission/gate.ts';`],
-    ['src/self-hosted/endpoints/x.ts', `import { ownEnv } from '../../entrypoints/config.ts';`],
     ['src/entrypoints/x.ts', `import { x } from '../embed/open-store.ts';`],
+    ['src/router/app.ts', `import { x } from '../../cli/system/urls.ts';`],
+    ['src/router/app.ts', `import { x } from '../../etcd/worker/gateway.ts';`],
+    ['src/group/send.ts', `import { x } from '../../self-hosted/worker/stubs.ts';`],
+    ['src/control/env.ts', `import type { X } from '../../self-hosted/common/node-list.ts';`],
+    ['src/entrypoints/member.ts', `import { x } from '../../self-hosted/worker/index.ts';`],
+    ['src/control/runner.ts', 'if (isSelfHosted(env)) wait();'],
+    ['src/router/health.ts', 'if (env.NOTES) list();'],
+    ['cli/commands/define.ts', `const x = await import('../../etcd/node/commands.ts');`],
+    ['cli/commands/run.ts', `import { x } from '../../self-hosted/node/settings.ts';`],
+    ['etcd/worker/cluster.ts', `import { x } from '../../self-hosted/common/nodes.ts';`],
+    ['etcd/node/bridge/run.ts', `import { x } from '../../../cli/commands/run.ts';`],
+    [
+      'self-hosted/worker/endpoints/x.ts',
+      `import { x } from '../../../src/entrypoints/config.ts';`,
+    ],
     ['src/loose.ts', `export {};`],
     ['src/surprise/x.ts', `export {};`],
   ])('refuse in %s: %s', (path, source) => {

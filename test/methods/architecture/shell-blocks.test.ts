@@ -32,7 +32,7 @@ it.each([
 
 it('every page has only shell blocks that can be pasted', () => {
   const pages = findFiles(
-    ['*.md', '{docs,cli,client,console,src,test,examples,bench,deploy}/**/*.md'],
+    ['*.md', '{docs,cli,client,console,etcd,self-hosted,src,test,examples,bench,deploy}/**/*.md'],
     {
       cwd: '.',
       exclude: (name) => name.includes('node_modules'),

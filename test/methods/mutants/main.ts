@@ -48,7 +48,7 @@ if (values.help) {
 const selected = mutants
   .filter(({ rule }) => values.rule === undefined || rule === +values.rule)
   .filter(({ bug }) => values.bug.test(bug));
-const sources = readFiles('{cli,client,console,src}/**/*.ts');
+const sources = readFiles('{cli,client,console,etcd,self-hosted,src}/**/*.ts');
 const tests = readFiles('test/**/*.test.ts');
 
 let mutated: MutatedFile | null = null;

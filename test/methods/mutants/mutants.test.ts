@@ -36,7 +36,7 @@ describe('mutate', () => {
 
 it('each mutant in the catalogue matches the source and a test', { tags: 'long' }, () => {
   const [code, tests] = [
-    readFiles('{cli,client,console,src}/**/*.ts'),
+    readFiles('{cli,client,console,etcd,self-hosted,src}/**/*.ts'),
     readFiles('test/**/*.test.ts'),
   ];
   expect(mutants.length).toBeGreaterThan(0);

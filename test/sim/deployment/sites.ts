@@ -27,7 +27,7 @@ import {
 import { slotNotesDirectory } from '../../../self-hosted/common/slot-notes.ts';
 import { rebuildState } from '../../../self-hosted/worker/endpoints/rebuild/cluster.ts';
 import { nodeHosting } from '../../../self-hosted/worker/member/hosting.ts';
-import { nodeRouting } from '../../../self-hosted/worker/node-routing.ts';
+import { nodeRouting } from '../../../self-hosted/worker/parts/node-routing.ts';
 import { Tombstone_Kind } from '../../../src/common/gen/peer_pb.js';
 import { regionOfSlot } from '../../../src/common/placement/location-hints.ts';
 import {

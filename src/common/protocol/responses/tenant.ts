@@ -7,7 +7,7 @@ import { callProblems } from '../scheduled.ts';
 
 export const tenantStates = ['creating', 'active', 'suspended', 'deleted', 'purging'] as const;
 
-/** Why a tenant needs attention (control/rows/attention.ts). */
+/** Why a tenant needs attention (control/usage/attention.ts). */
 export const attentionReasons = [
   ...(['unfinished', 'corrupt', 'full', 'nearly-full', 'silent-member'] as const),
   ...(['no-leader', 'limited', 'unsaved', 'members', 'token-expiring', 'region-risk'] as const),

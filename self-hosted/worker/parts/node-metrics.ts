@@ -3,19 +3,19 @@
  * tenant's member, and a sum over all nodes counts each event once.
  */
 
-import { systemTenant } from '../../src/common/protocol/member.ts';
-import { dateMs } from '../../src/common/runtime/clock.ts';
-import { configOf } from '../../src/common/settings/config.ts';
-import { abortAfter } from '../../src/common/util/abort-after.ts';
-import type { KeepAlive } from '../../src/group/env.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
-import { clusterMetrics } from '../../src/router/metrics/cluster-metrics.ts';
-import { nodeRouterMetrics } from '../../src/router/metrics/router-metrics.ts';
-import { family, type Sample } from '../../src/router/metrics/text.ts';
-import { localMembers, type MemberSample, processMetricsPath } from '../common/local-members.ts';
-import { joinedNodes, nodeList } from '../common/node-list.ts';
-import { nodeLoad } from '../common/node-load.ts';
-import { pingAllNodes } from '../common/nodes.ts';
+import { systemTenant } from '../../../src/common/protocol/member.ts';
+import { dateMs } from '../../../src/common/runtime/clock.ts';
+import { configOf } from '../../../src/common/settings/config.ts';
+import { abortAfter } from '../../../src/common/util/abort-after.ts';
+import type { KeepAlive } from '../../../src/group/env.ts';
+import type { RouterEnv } from '../../../src/router/env.ts';
+import { clusterMetrics } from '../../../src/router/metrics/cluster-metrics.ts';
+import { nodeRouterMetrics } from '../../../src/router/metrics/router-metrics.ts';
+import { family, type Sample } from '../../../src/router/metrics/text.ts';
+import { localMembers, type MemberSample, processMetricsPath } from '../../common/local-members.ts';
+import { joinedNodes, nodeList } from '../../common/node-list.ts';
+import { nodeLoad } from '../../common/node-load.ts';
+import { pingAllNodes } from '../../common/nodes.ts';
 
 const processWithinMs = 5_000;
 

@@ -1,21 +1,21 @@
 /** The routing of a standalone server or a node of a cluster, with the part that each layer asks for. */
 
-import type { MemberCallRouting, MemberCalls } from '../../etcd/worker/member-calls.ts';
-import { configOf } from '../../src/common/settings/config.ts';
-import type { PlacingRouting } from '../../src/control/members/placer.ts';
-import type { ControlRouting } from '../../src/control/node-control.ts';
-import type { RouterEnv } from '../../src/router/env.ts';
-import type { NodeReports, ReportingRouting } from '../../src/router/node-reports.ts';
-import { type ListEnv, nodeList, slotsHere } from '../common/node-list.ts';
-import { clientUrlOf, pingAllNodes, reachesMajority } from '../common/nodes.ts';
-import { hasCaughtUp } from './control/caught-up.ts';
-import { nodeControl } from './control/control.ts';
-import { clusterHealthOf, joiningNodes } from './control/health.ts';
-import { sendClusterRequest } from './control/member-calls.ts';
-import { describeMembers } from './control/member-list.ts';
-import { nodePlacer } from './control/placer.ts';
+import type { MemberCallRouting, MemberCalls } from '../../../etcd/worker/member-calls.ts';
+import { configOf } from '../../../src/common/settings/config.ts';
+import type { PlacingRouting } from '../../../src/control/members/placer.ts';
+import type { ControlRouting } from '../../../src/control/node-control.ts';
+import type { RouterEnv } from '../../../src/router/env.ts';
+import type { NodeReports, ReportingRouting } from '../../../src/router/node-reports.ts';
+import { type ListEnv, nodeList, slotsHere } from '../../common/node-list.ts';
+import { clientUrlOf, pingAllNodes, reachesMajority } from '../../common/nodes.ts';
+import { hasCaughtUp } from '../control/caught-up.ts';
+import { nodeControl } from '../control/control.ts';
+import { clusterHealthOf, joiningNodes } from '../control/health.ts';
+import { sendClusterRequest } from '../control/member-calls.ts';
+import { describeMembers } from '../control/member-list.ts';
+import { nodePlacer } from '../control/placer.ts';
+import { groupRouting } from '../routing/routing.ts';
 import { nodeMetrics } from './node-metrics.ts';
-import { groupRouting } from './routing/routing.ts';
 
 const reports: NodeReports = {
   reachesMajority,

@@ -2,18 +2,18 @@
 
 import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { warn } from '../../../cli/commands/flags.ts';
-import { inOneLine, isDiskFault } from '../../../cli/commands/output.ts';
-import type { Chunks, EtcdFiles } from '../../../cli/commands/snapshots/etcd-files.ts';
-import { type ProgressLine, sizeOf } from '../../../cli/commands/snapshots/progress.ts';
-import { bcryptCostMax, isVerifiableBcrypt } from '../../../src/common/auth/bcrypt.ts';
-import { AlarmType } from '../../../src/common/gen/maintenance_pb.js';
-import { configOf } from '../../../src/common/settings/config.ts';
-import { isBoltFile } from './bolt-format.ts';
-import { openScratchFile } from './files.ts';
-import { warningsOf as conversionWarnings, etcdFileOf } from './from-quorate.ts';
-import { EtcdSnapshot } from './read.ts';
-import { quorateFileOf } from './to-quorate.ts';
+import { warn } from '../../cli/commands/flags.ts';
+import { inOneLine, isDiskFault } from '../../cli/commands/output.ts';
+import type { Chunks, EtcdFiles } from '../../cli/commands/snapshots/etcd-files.ts';
+import { type ProgressLine, sizeOf } from '../../cli/commands/snapshots/progress.ts';
+import { bcryptCostMax, isVerifiableBcrypt } from '../../src/common/auth/bcrypt.ts';
+import { AlarmType } from '../../src/common/gen/maintenance_pb.js';
+import { configOf } from '../../src/common/settings/config.ts';
+import { isBoltFile } from './etcd-file/bolt-format.ts';
+import { openScratchFile } from './etcd-file/files.ts';
+import { warningsOf as conversionWarnings, etcdFileOf } from './etcd-file/from-quorate.ts';
+import { EtcdSnapshot } from './etcd-file/read.ts';
+import { quorateFileOf } from './etcd-file/to-quorate.ts';
 
 export const etcdFiles: EtcdFiles = {
   recognizes: isBoltFile,
