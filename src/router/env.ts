@@ -71,7 +71,7 @@ const locatedEnvs = perEnv(() => new Map<string, RouterEnv>());
  */
 export function locatedEnv(env: RouterEnv, request: Request, isTrusted: () => boolean): RouterEnv {
   // Reading `request.cf` is slow if there is none.
-  if (!env?.routing.hasRegions(env) || !request.cf) return env;
+  if (!env?.routing?.hasRegions(env) || !request.cf) return env;
   const origin = request.cf as Origin;
   const routerRegion = routerRegionOf(origin, request.headers.get('cf-placement'));
   const hasOwnHints = configOf(env).locationHints && !configOf(env).hasDefaultHints;

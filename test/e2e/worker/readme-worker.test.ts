@@ -145,7 +145,19 @@ it('a bundler that also targets Node leaves out the router', { tags: 'long' }, a
   });
   const bundled = Object.keys(Object.values(metafile.outputs)[0]?.inputs ?? {}).join();
   expect(bundled).toContain('worker/tenant.js');
-  expect(bundled).not.toContain('worker/service.js');
+  expect(bundled).not.toContain('worker/router.js');
+});
+
+it('a Worker bundles self-hosting only if it exports an entry point for that', {
+  tags: 'long',
+}, async () => {
+  const hasSelfHosting = async (names: string) => {
+    const stdin = { contents: `export { ${names} } from 'quorate/worker'`, resolveDir: directory };
+    const { outputFiles } = await build({ ...workerBuild, stdin });
+    return outputFiles[0]?.text.includes('quorate-cluster-secret');
+  };
+  expect(await hasSelfHosting('default, KV, openTenant, RaftNode, serviceAt')).toBe(false);
+  expect(await hasSelfHosting('PeerDoor, RaftNode')).toBe(true);
 });
 
 it('dist/worker/index.js needs no file outside its directory', { tags: 'long' }, async () => {

@@ -13,7 +13,10 @@ const path = '/metrics?place=node';
 const SERVING_TIME = { fetch: async () => new Response('') } as never;
 
 async function start(names: readonly string[], vars: Partial<AnyEnv> = {}) {
-  const fleet = new ManualFleet({ SERVING_TIME, ...vars }, { groups: { hasGauges: true } });
+  const fleet = new ManualFleet(
+    { SERVING_TIME, SERVING_SINCE: '1', ...vars },
+    { groups: { hasGauges: true } },
+  );
   const admin = fleet.client();
   const ids = new Map<string, string>();
   for (const name of names) {
