@@ -37,7 +37,20 @@ const schemaRead = /^With `schema`, the values? (is|are) parsed and validated/;
 const introduced = ['Key', 'Schema'];
 
 /** These types only steer the compiler, or belong to Standard Schema. No program names them, so they get no section. */
-const helpers = ['Uninferred', 'OnlyJson', 'Checked'];
+const helpers = [
+  ...[
+    'Uninferred',
+    'OnlyJson',
+    'Checked',
+    'Exact',
+    'Resolved',
+    'Known',
+    'KnownColumns',
+    'ColumnsOf',
+  ],
+  ...['Name', 'NameOf', 'Shown', 'Skip', 'One', 'OneOrMore', 'Grouped', 'Requested', 'Extremes'],
+  ...['OperandOf', 'ItemOf'],
+];
 
 type Signature = Node & Pick<MethodDeclaration, 'name' | 'typeParameters' | 'parameters' | 'type'>;
 
@@ -56,7 +69,7 @@ class Reference {
   }
 
   toString(): string {
-    const functions = ['connect', 'procedure', 'task'].map((name) =>
+    const functions = ['connect', 'procedure', 'task', 'table'].map((name) =>
       this.method(`## ${name}`, [this.declarations.find(name) as Signature]),
     );
     const sections = Object.keys(objects).map((name) => this.object(name));

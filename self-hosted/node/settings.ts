@@ -44,6 +44,7 @@ Tenants and storage:
   USAGE_REPORTS                when quiet tenants report their usage: continuous or daily (default: continuous)
   HOURLY_REPORTS               with false and daily reports, a tenant reports once between backups (default: true)
   QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
+  TABLE_BUILD_ROWS             rows that a tenant may write each day to build tables for queries (default: 2000000)
   MAX_REQUEST_BYTES            size limit of a write request (default and maximum: ${maxRequestBytes})
   READ_LEASE_RENEWAL           how long local reads stay fast after a member’s last read, such as 60s (at most 1h)
   AUTO_COMPACTION_MODE         periodic or revision, as in etcd (default: periodic)

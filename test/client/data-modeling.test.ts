@@ -1,14 +1,13 @@
 /** The booking application of docs/develop/data-modeling.md runs unchanged, and the page's tables hold. */
-import { transform } from 'esbuild';
 import { beforeEach, expect, test } from 'vitest';
 import type { Client } from '../../client/index.ts';
-import { bookingsModule } from '../support/documented-workers.ts';
+import { Listing } from '../../src/router/procedures/listing.ts';
 import { inProcess } from './in-process.ts';
+import { listFunctions } from './scheduled/kit.ts';
+import { importPage } from './tables/kit.ts';
+import { virtual } from './transaction/virtual.ts';
 
-const { code } = await transform(bookingsModule(), { loader: 'ts' });
-const { book, cancel, rename, bookingsOf, fillGuestIndex } = await import(
-  `data:text/javascript,${encodeURIComponent(code)}`
-);
+const { book, cancel, rename, bookingsOf, addSeats } = await importPage('data-modeling');
 
 let db: Client;
 beforeEach(() => {
@@ -51,26 +50,6 @@ test('one of several overlapping requests wins, and can be repeated and canceled
   expect(await keysOf('')).toEqual([]);
 });
 
-test("a user's text stays in its own range, and an invalid time is refused", async () => {
-  await book(db, booking(1, 9, { room: 'a/0000000000000002', guest: 'ann/b' }));
-  await book(db, booking(10, 11, { guest: 'anna' }));
-  expect(await book(db, booking(1, 8))).toBe('booked');
-  expect((await bookingsOf(db, 'ann')).bookings).toEqual([booking(1, 8)]);
-  expect((await bookingsOf(db, 'ann', '~')).bookings).toEqual([]);
-  for (const invalid of [booking(-1, 0), booking(20.5, 30), booking(30, 30)])
-    await expect(book(db, invalid)).rejects.toThrow(RangeError);
-});
-
-test("another booking's ID is refused, and a leftover index key does not show that booking", async () => {
-  await book(db, booking(1, 5, { id: '1' }));
-  for (const other of [{ guest: 'bob' }, { room: 'b' }, { start: 2 }, { end: 6 }])
-    await expect(book(db, booking(1, 5, { id: '1', ...other }))).rejects.toThrow('this ID');
-  expect((await bookingsOf(db, 'ann', null)).bookings).toHaveLength(1);
-  await db.delete('bookings/1');
-  await book(db, booking(7, 9, { id: '1', guest: 'bob' }));
-  expect((await bookingsOf(db, 'ann')).bookings).toEqual([]);
-});
-
 test('one user gets a name, and frees the old one', async () => {
   await db.put('users/u1', { email: 'ann@example.com' });
   await rename(db, 'u1', 'ann');
@@ -82,33 +61,6 @@ test('one user gets a name, and frees the old one', async () => {
     `usernames/${results[0] ? 'bob' : 'ann'}`,
     'usernames/sam',
   ]);
-});
-
-test('a later page has current data', async () => {
-  const starts = Array.from({ length: 22 }, (_, n) => n);
-  for (const start of starts) await book(db, booking(start, start + 1));
-  const first = await bookingsOf(db, 'ann');
-  expect(startsOf(first)).toEqual(starts.slice(0, 20));
-  await cancel(db, '20-21');
-  await book(db, booking(30, 31));
-  const second = await bookingsOf(db, 'ann', first.next);
-  expect([startsOf(second), second.next]).toEqual([[21, 30], undefined]);
-});
-
-test('old bookings get their index in batches, and their new field when they are read', async () => {
-  await db.transaction((tx) => {
-    for (let n = 0; n < 120; n++)
-      tx.put(`bookings/${n}`, booking(n, n + 1, { id: `${n}`, seats: undefined }));
-  });
-  const fill = () => fillGuestIndex(db);
-  expect([await fill(), await fill(), await fill(), await fill()]).toEqual([
-    false,
-    false,
-    true,
-    true,
-  ]);
-  expect(await keysOf('guests/')).toHaveLength(120);
-  expect((await bookingsOf(db, 'ann')).bookings[0]).toEqual(booking(0, 1, { id: '0', seats: 1 }));
 });
 
 test.for<[() => Promise<unknown>, string, unknown, unknown]>([
@@ -141,4 +93,47 @@ test.for<[() => Promise<unknown>, string]>([
   const after = await expiry();
   expect(before).toBeGreaterThan(0);
   expect(after ? (after === before ? 'kept' : 'replaced') : 'removed').toBe(expected);
+});
+
+// These come last, because the clock stays virtual for the rest of the file.
+virtual("a user's text stays in its own range, and an invalid time is refused", async ({ db }) => {
+  await book(db, booking(1, 9, { room: 'a/0000000000000002', guest: 'ann/b' }));
+  await book(db, booking(10, 11, { guest: 'anna' }));
+  expect(await book(db, booking(1, 8))).toBe('booked');
+  expect((await bookingsOf(db, 'ann')).bookings).toEqual([booking(1, 8)]);
+  for (const invalid of [booking(-1, 0), booking(20.5, 30), booking(30, 30)])
+    await expect(book(db, invalid)).rejects.toThrow(RangeError);
+});
+
+virtual("another booking's ID is refused", async ({ db }) => {
+  await book(db, booking(1, 5, { id: '1' }));
+  for (const other of [{ guest: 'bob' }, { room: 'b' }, { start: 2 }, { end: 6 }])
+    await expect(book(db, booking(1, 5, { id: '1', ...other }))).rejects.toThrow('this ID');
+  expect((await bookingsOf(db, 'ann', null)).bookings).toHaveLength(1);
+});
+
+virtual('a later page has current data', async ({ db }) => {
+  const starts = Array.from({ length: 22 }, (_, n) => n);
+  for (const start of starts) await book(db, booking(start, start + 1));
+  const first = await bookingsOf(db, 'ann');
+  expect(startsOf(first)).toEqual(starts.slice(0, 20));
+  await cancel(db, '20-21');
+  await book(db, booking(30, 31));
+  const second = await bookingsOf(db, 'ann', first.cursor);
+  expect([startsOf(second), second.cursor]).toEqual([[21, 30], null]);
+});
+
+virtual('old bookings get their new field when they are read, and in batches', async (tenant) => {
+  const { db } = tenant;
+  listFunctions(tenant, new Listing([addSeats]));
+  await db.transaction((tx) => {
+    for (let n = 0; n < 450; n++)
+      tx.put(`bookings/${n}`, booking(n, n + 1, { id: `${n}`, seats: n % 2 ? 3 : undefined }));
+  });
+  expect((await bookingsOf(db, 'ann')).bookings[0]).toEqual(booking(0, 1, { id: '0', seats: 1 }));
+  await addSeats(db, 'bookings/');
+  await tenant.sleep(10_000);
+  expect((await db.get('migrations/seats'))?.text()).toBe('done');
+  const { items } = await db.list({ prefix: 'bookings/' });
+  expect(items.reduce((sum, item) => sum + item.json<{ seats: number }>().seats, 0)).toBe(900);
 });

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { transform } from 'esbuild';
 import { expect, onTestFinished, test } from 'vitest';
-import { Client, connect, procedure, task } from '../../client/index.ts';
+import { Client, connect, procedure, table, task } from '../../client/index.ts';
 import { inProcess } from './in-process.ts';
 
 const page = readFileSync('docs/reference/client-reference.md', 'utf8');
@@ -13,7 +13,7 @@ const examples = page.split(/^#+ /m).flatMap((section) =>
   [...section.matchAll(/^Example:\n\n```ts\n(.*?)^```/gms)].map(([, code = '']) => ({
     name: section.slice(0, section.indexOf('\n')),
     // The block lets an example declare its own `db`.
-    run: `async ({ db, connect, procedure, task, console }: Scope) => {{\n${code}}}`,
+    run: `async ({ db, connect, procedure, table, task, console }: Scope) => {{\n${code}}}`,
   })),
 );
 
@@ -30,7 +30,7 @@ test('the examples have no type errors', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-examples-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const source = `import type * as quorate from ${JSON.stringify(resolve('client/index.ts'))};
-    type Scope = { db: quorate.Client; connect: typeof quorate.connect; procedure: typeof quorate.procedure; task: typeof quorate.task; console: Console };
+    type Scope = { db: quorate.Client; connect: typeof quorate.connect; procedure: typeof quorate.procedure; table: typeof quorate.table; task: typeof quorate.task; console: Console };
     declare const process: { env: Record<string, string | undefined> };
     export default [${examples.map(({ run }) => run).join(',\n')}];`;
   writeFileSync(join(directory, 'examples.ts'), source);
@@ -50,6 +50,6 @@ test.each(examples.filter(({ name }) => name !== 'db.watch'))(
     await db.put('credits/ann', 50);
     const { code } = await transform(`export default ${run}`, { loader: 'ts' });
     const example = await import(`data:text/javascript,${encodeURIComponent(code)}`);
-    await example.default({ db, connect, procedure, task, console: { log() {} } });
+    await example.default({ db, connect, procedure, table, task, console: { log() {} } });
   },
 );

@@ -13,7 +13,7 @@ export function workerIn(page: string): string {
 export const sessionWorker = () => workerIn('docs/develop/worker-recipes.md');
 
 /** Returns the code of docs/develop/data-modeling.md as one module. */
-export function bookingsModule(): string {
-  const page = resolve(import.meta.dirname, '../../docs/develop/data-modeling.md');
+export function moduleIn(name: 'data-modeling' | 'queries'): string {
+  const page = resolve(import.meta.dirname, `../../docs/develop/${name}.md`);
   return (readFileSync(page, 'utf8').match(/(?<=^```ts\n).*?(?=^```)/gms) ?? []).join('\n');
 }

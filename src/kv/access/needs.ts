@@ -29,6 +29,8 @@ export type Need =
    * doesn't.
    */
   | { readonly kind: 'change' }
+  /** Permission to write every key. Unlike `keys`, it does not mean that the request accesses them. */
+  | { readonly kind: 'everyKey' }
   | { readonly kind: 'root' }
   /**
    * Permission to change the group's size and placement. The root role has it, but no API token
@@ -41,6 +43,8 @@ export type Needs = readonly Need[];
 
 export const anyUser: Needs = [];
 export const rootOnly: Needs = [{ kind: 'root' }];
+/** A query builds a copy of its table, which costs space and money. */
+export const mayQuery: Needs = [{ kind: 'everyKey' }];
 export const anyChange: Needs = [{ kind: 'change' }];
 export const groupAdmin: Needs = [{ kind: 'group' }];
 

@@ -2,7 +2,7 @@
 
 import { type Identity, TokenScope } from '../../common/gen/tenant_pb.js';
 import type { EtcdErrorName } from '../../common/protocol/errors.ts';
-import { binaryString, type IntervalSet } from '../../common/util/intervals.ts';
+import { binaryString, endOfKeys, type IntervalSet } from '../../common/util/intervals.ts';
 import { sizeLimitRulesVersion } from '../common/rules-versions.ts';
 import { drain } from '../reads/range.ts';
 import { attachedKeys } from '../state/attachments.ts';
@@ -131,6 +131,8 @@ function* checkNeed(
       return 'PermissionDenied';
     case 'change':
       return null;
+    case 'everyKey':
+      return grants.write.covers('\0', endOfKeys) ? null : 'PermissionDenied';
     case 'keys': {
       const [begin, end] = intervalOf(need.key, need.rangeEnd);
       return grants[need.access].covers(begin, end) ? null : 'PermissionDenied';

@@ -23,6 +23,7 @@ import {
   type MaintenanceQuery,
   type MemberReply,
 } from '../../common/gen/member_pb.js';
+import { TableResultSchema } from '../../common/gen/query_pb.js';
 import type { EtcdErrorName } from '../../common/protocol/errors.ts';
 import { etcdErrors } from '../../common/protocol/errors.ts';
 import { mayBeOutdated } from '../../common/protocol/outdated-refusals.ts';
@@ -53,6 +54,7 @@ export function isMemberLocal({ query }: MaintenanceQuery, serializable: boolean
     case 'hash':
     case 'hashKv':
     case 'defragment':
+    case 'dropCopies':
     case 'historyHash':
       return true;
     case 'health':
@@ -110,6 +112,8 @@ export class MaintenanceService {
         return this.hashKv(query.value.revision, deadline);
       case 'defragment':
         return this.defragment(deadline);
+      case 'dropCopies':
+        return this.dropCopies(deadline);
       case 'alarms':
         return this.alarms(query.value.alarm);
       case 'health':
@@ -140,6 +144,20 @@ export class MaintenanceService {
       log('its database file will be defragmented when this server starts the next time');
     }
     return reply(toBinary(DefragmentResponseSchema, create(DefragmentResponseSchema)));
+  }
+
+  /** The compactor drops the copies in steps. */
+  private async dropCopies(deadline: number): Promise<MemberReply> {
+    const { member } = this;
+    const { copies } = member.machine;
+    if (member.isStopped) return failure('Stopped');
+    if (copies.all.length > 0) {
+      if (member.refusal) return failure(member.refusal);
+      this.platform.transaction(() => copies.discardAll());
+      member.runEmptyTurn();
+      if (!(await member.waitUntil(() => !copies.obsolete, deadline))) return failure('Timeout');
+    }
+    return this.replies.query(create(TableResultSchema));
   }
 
   private async status(): Promise<MemberReply> {

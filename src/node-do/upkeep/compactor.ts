@@ -87,7 +87,7 @@ export class Compactor implements Component {
       machine.clearStep(rowsPerStep, platform.databaseBytes() <= droppedBytesMax);
     else if (machine.compactionPending()) {
       const isSmall = platform.databaseBytes() <= smallDatabaseBytes;
-      machine.compactStep(isSmall ? smallRowsPerStep : rowsPerStep);
+      machine.compactStep(isSmall ? smallRowsPerStep : rowsPerStep, platform.databaseBytes);
       machine.saveProgress();
     } else if (this.canConvert) this.convertStep();
   }

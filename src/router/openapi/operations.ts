@@ -9,6 +9,7 @@ import type { OperationDoc } from './operations/common.ts';
 import { coordinationOperations } from './operations/coordination.ts';
 import { counterOperations } from './operations/counters.ts';
 import { keyOperations } from './operations/keys.ts';
+import { tableOperations } from './operations/tables.ts';
 import { tenantOperations } from './operations/tenant.ts';
 
 const all = {
@@ -16,6 +17,7 @@ const all = {
   ...coordinationOperations,
   ...tenantOperations,
   ...counterOperations,
+  ...tableOperations,
   ...adminOperations,
 };
 

@@ -67,10 +67,10 @@ export const single = procedure(
 
 const listing = new Listing([release, bare, notify, other, wide, brief, single]);
 
-export function listFunctions(tenant: VirtualTenant): void {
-  tenant.list(listing.planners);
+export function listFunctions(tenant: VirtualTenant, listed = listing): void {
+  tenant.list(listed.planners);
   tenant.members.functionOf = (instance, name) =>
-    listing.functionOf(name, {
+    listed.functionOf(name, {
       env: { instance },
       open(depth) {
         const store = tenant.store(1);

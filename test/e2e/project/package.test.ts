@@ -33,7 +33,7 @@ import {
 import { workersKvItem } from '../../../src/transfer/json-item.ts';
 import { GrpcClient } from '../../support/bridge.ts';
 import { isBrowserMissing } from '../../support/browser.ts';
-import { bookingsModule, sessionWorker, workerIn } from '../../support/documented-workers.ts';
+import { moduleIn, sessionWorker, workerIn } from '../../support/documented-workers.ts';
 import { freePort } from '../../support/free-port.ts';
 import { previewFrom } from '../../support/preview-api.ts';
 import { checkCustomersExample } from '../manual/customers-example.ts';
@@ -358,7 +358,7 @@ describe('the package quorate', () => {
     writeFileSync(join(empty, 'own.ts'), ownWorker);
     writeFileSync(join(empty, 'sessions.ts'), sessionWorker());
     saveCodeBlocks('README.md', empty);
-    writeFileSync(join(empty, 'bookings.ts'), bookingsModule());
+    writeFileSync(join(empty, 'bookings.ts'), moduleIn('data-modeling'));
     await compileWorker(empty, 'own.ts', 'sessions.ts', 'worker.ts', 'bookings.ts');
   });
 
