@@ -1,5 +1,5 @@
 /** This file is plain JavaScript without new syntax or APIs, because it must load on an unsupported Node. */
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 
 /** Exits if this Node is older than `engines.node` in package.json, which has the form ">=MAJOR". */
 export function requireNode() {
@@ -13,11 +13,5 @@ export function requireNode() {
     `Quorate requires Node.js ${required} or later, but this is ${running}. ` +
       'Install a newer version from https://nodejs.org, then run your command again.',
   );
-  // Quorate 0.12.0 added this file to its clone, and to the projects that it created on an older Node.
-  if (existsSync('node_modules/.bin/node'))
-    console.error(
-      'Also remove node_modules/.bin/node, which npm and npx use instead of your own Node.js: ' +
-        'run `npm uninstall node` if your package.json lists that package, or else `npm ci`.',
-    );
   process.exit(1);
 }

@@ -62,7 +62,7 @@ export function metadataOf(
     if (size !== item.size) return null;
     const { bytes } = item;
     if (bytes.length === size) return checksum === checksumOf(bytes) ? metadata : null;
-    // Versions before 0.13.0 stored no `head`.
+    // `head` is absent if it is unknown.
     if (head === undefined || bytes.length < headBytes) return metadata;
     return head === headChecksumOf(bytes) ? metadata : null;
   } catch {

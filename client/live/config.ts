@@ -247,7 +247,7 @@ export class Config<T extends object> {
       const { timeMs, revision, items } = JSON.parse(text ?? '') as SavedConfig;
       const saved = checkedByName(
         this.prefix,
-        // A copy that an earlier release has saved may have its new keys last.
+        // A saved copy may have its keys in any order.
         sortedByKey(items.map((wire) => new Item(wire))),
       );
       this.current = await this.check(saved);

@@ -19,7 +19,7 @@ export class RaftNode extends DeployedNode {
     return true;
   }
 
-  /** Members that `npm start` created up to version 0.9.0 have no region, and are not at risk for that. */
+  /** A local member that exists without a region is not at risk for that. */
   protected override hasRegions(sql: DurableObjectSql): boolean {
     return !hasSchema(sql) || this.ownRegion() !== null;
   }

@@ -31,7 +31,7 @@ export interface ListedNode {
 }
 
 export interface RingPosition {
-  /** The node's number. Versions up to 0.3.0 leave a removed node's position vacant, as 0. */
+  /** The node's number. It is 0 while the position is vacant (worker/control/legacy.ts). */
   readonly node: number;
   /** The version of the list in which the node got this position. */
   readonly since: number;

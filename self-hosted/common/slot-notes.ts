@@ -8,8 +8,8 @@
 export const slotNotesDirectory = 'databases';
 
 /**
- * The content of a tenant's note (local-tenants.ts). Versions up to 0.2.0 leave that file empty,
- * and write no notes for slots.
+ * The content of a tenant's note (local-tenants.ts). It shows that the tenant's slots
+ * have notes too (node/serving/legacy.ts).
  */
 export const hasSlotNotesMark = 'slots\n';
 

@@ -2,7 +2,7 @@
  * The format of an encrypted file: one part of a backup (format.ts) as a JWE (RFC 7516). A256GCM encrypts the part under
  * a random key of its own, and A256KW wraps that key with the operator's (RFC 7518, sections 5.3 and 4.4).
  *
- *   line 1     "quorate-snapshot" and the format version 3, which older versions refuse
+ *   line 1     "quorate-snapshot" and the format version 3
  *   line 2     the compact JWE without its ciphertext
  *   the rest   the ciphertext, in binary, because base64 would add a third
  *

@@ -76,7 +76,7 @@ export function expiredChains(
 /**
  * A lineage is the backups of one Raft group, newest first, for as long as its revision does not fall. A
  * lower revision means that data was lost: the data directory was rolled back, or a new group has begun
- * among the backups of version 0.1.0, whose names have no group.
+ * among the backups whose names have no group.
  */
 function lineagesOf(backups: readonly Backup[]): Backup[][] {
   const lineages: Backup[][] = [];

@@ -3,7 +3,7 @@
  *
  *   acme/2026-12-22T010000Z.g5f0c1a2b3c4d5e6f.r181.snapshot
  *
- * is the tenant acme, as the Raft group 5f0c… had it at revision 181. Version 0.1.0 wrote no group. An
+ * is the tenant acme, as the Raft group 5f0c… had it at revision 181. The group is absent if unknown. An
  * incremental backup also names its predecessor: `….r190.since-2026-12-22T010000Z.snapshot`.
  *
  * A large backup starts with parts that have a number after this name, from `.0001` on. The last part has

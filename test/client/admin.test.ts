@@ -37,15 +37,6 @@ it('sends one creation key for each call, and none with ifNotExists', async () =
   expect(keys[2]).not.toBe(keys[0]);
 });
 
-it('throws if a server of 0.12.0 reports an existing tenant', async () => {
-  const exists = { code: 'tenant-exists', details: { tenant: acme } };
-  const { tenants } = adminWith(json(acme));
-  await expect(tenants.create('acme')).rejects.toMatchObject({ ...exists, outcome: 'not-applied' });
-  expect(await tenants.create('acme', {}, { ifNotExists: true })).toMatchObject(acme);
-  const retried = adminWith(lost, json(acme)).tenants.create('acme');
-  await expect(retried).rejects.toMatchObject({ ...exists, outcome: 'unknown' });
-});
-
 it('repeats no other write whose outcome is unknown', async () => {
   const { tenants, tokens, urls } = adminWith(lost);
   const unknown = { outcome: 'unknown', retryable: false };

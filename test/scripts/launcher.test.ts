@@ -215,9 +215,4 @@ describe('in a checkout whose path has a space', { tags: 'posix' }, () => {
   it.for(['26.0.0', '100.0.0'])('accepts Node %s', async (version) => {
     expect(await launchOn(version)).toEqual({ code: 0, output: 'started\n' });
   });
-
-  it("names the link of 0.12.0 that hides the user's own Node", async () => {
-    write('node_modules/.bin/node');
-    expect((await launchOn('24.18.1')).output).toContain('remove node_modules/.bin/node');
-  });
 });

@@ -1,6 +1,5 @@
 /** The commands of `quorate tenants` that create a tenant or change its settings. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { QuorateError } from '../../../client/index.ts';
 import { mapSettings, settingList } from '../../../src/common/settings/tenant-settings.ts';
 import { finishedClone } from '../clone.ts';
 import type { Connection } from '../connection.ts';
@@ -95,11 +94,7 @@ async function createNew(connection: Connection, name: string, body: object): Pr
     { method: 'PUT', path: tenantPath(name), kind: 'write', headers, body: JSON.stringify(body) },
     AbortSignal.timeout(timeoutMs),
   );
-  const tenant = (await response.json()) as Json;
-  if (response.status !== 200) return tenant;
-  // A server of 0.12.0 ignores the key, and returns 200 for an existing tenant.
-  const message = `${name} already exists; choose another name, or to accept an existing tenant, pass --if-not-exists`;
-  throw new QuorateError({ code: 'tenant-exists', status: 409, message });
+  return (await response.json()) as Json;
 }
 
 export function defineCreate(tenants: Command): void {

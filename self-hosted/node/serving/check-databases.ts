@@ -3,18 +3,12 @@
  * moved to the directory `damaged`. Its slot then finds an empty database, and knows from its note that the data
  * was lost (node-do/slot/loss.ts).
  */
-import { appendFileSync, existsSync, renameSync, writeFileSync } from 'node:fs';
+
+import { existsSync, renameSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { foundingSlots } from '../../../src/common/protocol/limits.ts';
-import { memberName, parseMemberName, systemTenant } from '../../../src/common/protocol/member.ts';
+import { memberName, systemTenant } from '../../../src/common/protocol/member.ts';
 import { dateMs } from '../../../src/common/runtime/clock.ts';
-import {
-  hasSlotNotesMark,
-  noteNameOf,
-  objectNameOf,
-  slotNotesDirectory,
-} from '../../common/slot-notes.ts';
-import { notesIn } from './cluster-file.ts';
 import {
   damagedDirectory,
   databaseOf,
@@ -23,20 +17,13 @@ import {
   namesIn,
   objectIdOf,
 } from './database-files.ts';
+import { noteOlderTenants } from './legacy.ts';
+import { notedSlotsIn, tenantsIn } from './notes.ts';
 import { createDirectory } from './private-directory.ts';
 import { findDamage } from './sqlite-file.ts';
 
 /** workerd's own database, which holds the alarms of all objects. */
 const alarmsId = 'metadata';
-
-const slotNotesIn = (dataDirectory: string) => join(notesIn(dataDirectory), slotNotesDirectory);
-const tenantNotesIn = (dataDirectory: string) => join(notesIn(dataDirectory), 'tenants');
-
-// Both directories may hold other files, such as the temporary ones that workerd leaves after a crash.
-const tenantsIn = (dataDirectory: string) =>
-  namesIn(tenantNotesIn(dataDirectory)).filter((name) => parseMemberName(memberName(name, 1)));
-const notedSlotsIn = (dataDirectory: string) =>
-  namesIn(slotNotesIn(dataDirectory)).map(objectNameOf).filter(parseMemberName);
 
 /**
  * After any loss, the caller must wake the members, so that idle ones set their alarms or request a
@@ -94,22 +81,6 @@ function moveAside(dataDirectory: string, file: string): string {
   for (const suffix of ['', '-wal', '-shm'])
     if (existsSync(file + suffix)) renameSync(file + suffix, target + suffix);
   return target;
-}
-
-/**
- * A data directory of 0.2.0 or older records only the tenants, not their
- * slots. On a standalone server, slot 1 created every tenant. Each tenant is marked afterwards, so
- * that a slot's note stays deleted.
- */
-function noteOlderTenants(dataDirectory: string): void {
-  const directory = slotNotesIn(dataDirectory);
-  createDirectory(directory);
-  for (const tenant of tenantsIn(dataDirectory)) {
-    const tenantNote = join(tenantNotesIn(dataDirectory), tenant);
-    if (fileSize(tenantNote) > 0) continue;
-    appendFileSync(join(directory, noteNameOf(memberName(tenant, 1))), '');
-    writeFileSync(tenantNote, hasSlotNotesMark);
-  }
 }
 
 /** Describes the owner of each object ID, for the log. */

@@ -4,6 +4,7 @@
  *
  * The compact copy replaces the original in one rename, so an interruption loses nothing.
  */
+
 import {
   chmodSync,
   closeSync,
@@ -26,6 +27,7 @@ import {
   fileSize,
   namesIn,
 } from './database-files.ts';
+import { oldLocksOf } from './legacy.ts';
 
 const mebibytes = (bytes: number) => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 
@@ -54,9 +56,8 @@ export function defragmentDatabases(dataDirectory: string, log: (line: string) =
 
 function vacuum(file: string): void {
   const copy = `${file}.defragmented`;
-  // An interrupted run of 0.12.0 also leaves `.lock` directories, which handover.ts would mistake for databases.
   const removeLeftovers = () => {
-    for (const path of [copy, `${copy}-journal`, `${copy}.lock`, `${file}.lock`])
+    for (const path of [copy, `${copy}-journal`, ...oldLocksOf(file, copy)])
       rmSync(path, { recursive: true, force: true });
   };
   removeLeftovers();

@@ -11,8 +11,8 @@ export function createDirectory(path: string): void {
 }
 
 /**
- * For directories that only Quorate uses. Restricts access to this user, even if an earlier version
- * created the directory. Another user's directory is left unchanged, because Kubernetes, for
+ * For directories that only Quorate uses. Restricts access to this user, even if the directory
+ * exists already. Another user's directory is left unchanged, because Kubernetes, for
  * example, shares a volume through its group.
  */
 export function ensurePrivateDirectory(path: string): void {

@@ -62,7 +62,7 @@ async function move(context: ControlContext, status: GroupStatus, source: SizeSo
     await rememberSize(context, id);
   const wanted = wantedVoters(env, id, source, group);
   // The loop does not read the record, and the nodes may change again, so it gets the rule and not its result.
-  // For `default`, every version takes any number to mean all nodes, but 0.5.0 limits `automatic` to MEMBERS.
+  // For `default`, any number means all nodes.
   const stated = representsNodes(env, id, group, source) ? wanted : formerSize;
   const rules = ['keep', record?.tenant.size ?? stated ?? 'keep', 'automatic'] as const;
   const size =
@@ -105,8 +105,8 @@ const checked = perIsolate(() => new Set<string>());
 
 /**
  * Called whenever a member of `tenant` starts, or a health check finds one missing.
- * `default` is founded with 1, 3 or 5 voters, and older versions may have left it
- * or the registry with too few. The target is a number, so that the job of an older version reaches it too.
+ * `default` is founded with 1, 3 or 5 voters, so it may have fewer than the cluster has nodes. The registry may have
+ * too few as well.
  */
 export async function growBuiltInGroups(env: ControlEnv, tenant: TenantId): Promise<void> {
   const key = isDefaultId(tenant) ? tenant : '';

@@ -4,6 +4,7 @@
  * As a result, no two lists, however old one is, let two sets of nodes create tenants
  * independently.
  */
+
 import * as v from 'valibot';
 import { dateMs, steadyMs } from '../../../src/common/runtime/clock.ts';
 import { perIsolate } from '../../../src/common/runtime/isolate.ts';
@@ -30,6 +31,7 @@ import {
   stayingNodes,
 } from '../../common/node-list.ts';
 import { pingAllNodes, publishList } from '../../common/nodes.ts';
+import { hasVacancy } from './legacy.ts';
 import { isGrowthOverdue } from './sizes.ts';
 import { checkSpread } from './spread.ts';
 
@@ -157,11 +159,6 @@ export function withoutNode(number: number): (list: NodeList) => Nodes {
   };
 }
 
-/** Whether version 0.3.0 or older has left a ring position without a node, and no node is about to take it. */
-export function hasVacancy({ ring, nodes }: NodeList): boolean {
-  return ring.some(({ node }) => node === 0) && nodes.every(({ name }) => name !== '');
-}
-
 /** Tenants that become known within this period are checked together. */
 const periodMs = 10_000;
 const cache = perIsolate(() => ({
@@ -206,7 +203,7 @@ export async function storeNodeList(env: ControlEnv): Promise<void> {
     const isStored = (await readRow(context, nodesKey)) !== null;
     if (!isStored) await writeNodes(context, list, 0n);
     await checkSpread(context, isStored);
-    // Version 0.3.0 ends the rebalancing job without finishing a removal, or growing groups back.
+    // A stored removal or shrunken group may have no job that finishes it.
     const isUnfinished = hasVacancy(list) || list.nodes.some(({ leaving }) => leaving);
     if (isUnfinished || (await isGrowthOverdue(context))) await requestRebalance(env);
   } catch (error) {

@@ -162,7 +162,7 @@ async function nodesAwaitingVoter(
   const members = await listedMembers({ env, tenant, deadline });
   if (members === null) return null;
   const added = members.filter(({ name }) => name === '').flatMap(({ peerURLs }) => peerURLs);
-  // If the URL was typed in another form, versions up to 0.9.0 left that member beside the node's real one.
+  // A member whose URL was typed in another form may remain beside the node's real one.
   const hasVoter = (node: number) => newest.voters.some((at) => nodeOf(env, tenant, at) === node);
   const started = joinedNodes(nodeList(env) as NodeList).filter(
     ({ number, url }) => added.includes(url) || (hasNodeUrl(added, url) && !hasVoter(number)),

@@ -36,7 +36,8 @@ import {
 import { nodeList } from '../../common/node-list.ts';
 import { pingAllNodes, skipUnreachableNodes } from '../../common/nodes.ts';
 import { balanceGroup, movesAtOnce } from './balance.ts';
-import { changeNodes, hasVacancy, newestNodes, withoutNode } from './change.ts';
+import { changeNodes, newestNodes, withoutNode } from './change.ts';
+import { hasVacancy, upgradeRebalanceState } from './legacy.ts';
 import { finishRemoval, labelOf } from './removal.ts';
 import { startMembers } from './roster.ts';
 import { forgetSize, readSizes } from './sizes.ts';
@@ -82,8 +83,8 @@ export async function rebalance(
   context: ControlContext,
   { state, failures }: Job,
 ): Promise<JobOutcome> {
-  // A new job has no state, and one of version 0.1.0 has only the length of its last pause.
-  const stored = /^\d*$/.test(state.text) ? undefined : parseRow(progressSchema, state);
+  const isNew = upgradeRebalanceState(state.text) === '';
+  const stored = isNew ? undefined : parseRow(progressSchema, state);
   return rebalanceAll(context, failures > 0, stored);
 }
 

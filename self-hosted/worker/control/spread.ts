@@ -1,6 +1,6 @@
 /**
- * Tracks whether every implicit tenant has state on more than one node. A tenant from a standalone
- * server, or from version 0.2.0, may not. While its node is down, its name looks unused
+ * Tracks whether every implicit tenant has state on more than one node. A tenant without witnesses, such as
+ * one from a standalone server, may not. While its node is down, its name looks unused
  * (tenants/outage.ts).
  *
  * New groups always store state on other nodes (`witnessSlots`), so the result holds until the

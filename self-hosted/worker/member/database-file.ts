@@ -45,7 +45,7 @@ export class LocalDatabaseFile implements NodeDisk {
       if (!hasSchema(platform.sql)) throw error;
       return null;
     });
-    // Members of older versions have no note yet.
+    // A member that has data may have no note yet.
     if (this.note?.boot === undefined && hasSchema(platform.sql)) this.changed();
     return {
       ...platform,
@@ -93,7 +93,7 @@ export class LocalDatabaseFile implements NodeDisk {
     try {
       return { ...(JSON.parse(this.saved) as SlotNote) };
     } catch {
-      // A power failure may empty the note, and those for the data of older versions start empty.
+      // A power failure may empty the note, and those that node/serving/legacy.ts adds start empty.
       return {};
     }
   }

@@ -42,7 +42,7 @@ export function checkDelete(request: DeleteRangeRequest): ValidationError {
 
 /**
  * Like `checkTxn`, but also limits the total number of operations. The state machine does not check
- * that, because the log may hold larger transactions from older versions.
+ * that, because a larger transaction that is in the log must keep its effect.
  */
 export function checkNewTxn(request: TxnRequest, opsMax = maxTxnOps): ValidationError {
   return operationsIn(request) > maxTxnOpsInAll ? 'TooManyOps' : checkTxn(request, opsMax);

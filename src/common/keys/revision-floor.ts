@@ -13,7 +13,7 @@ export const revisionsPerMs = 25;
 /** The floor is always far above this, and writes alone do not reach it. */
 export const recoveredRevisionMin = 2 ** 32;
 
-/** Until then the floor is the wall time itself, which version 0.1.0 uses for recoveries. */
+/** Until then the floor is the wall time itself. Stored revisions depend on this date, so it must never change. */
 const steepFromMs = 1_796_083_200_000; // 2026-12-01
 
 export function revisionFloor(wallTime: number): number {

@@ -157,7 +157,7 @@ export const skippedRevisions = 1_000_000;
 /** The default and the maximum of KEEP_USAGE_DAYS, and the longest range of an export. */
 export const usageDaysMax = 400;
 
-/** A dry run that starts from this cursor accepts opaque ones, which are faster. Versions up to 0.8.1 read it as 0. */
+/** A dry run that starts from this cursor accepts opaque ones, which are faster. */
 export const fastPlanCursor = '00';
 
 /** A node that takes longer to respond to a ping, or to a similar query, counts as unreachable. */

@@ -1,4 +1,4 @@
-/** How far a member has converted a store of version 0.1.0 to packed rows (kv/legacy/conversion.ts). */
+/** How far a member has converted its store to packed rows (kv/legacy/conversion.ts). */
 export interface ConversionStatus {
   readonly phase: 'waiting' | 'copying' | 'verifying';
   /** An estimate, from 0 to 99. */

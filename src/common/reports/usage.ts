@@ -13,7 +13,7 @@ export interface TenantUsage extends TokenReport {
   readonly atMs: number;
   /** The slots of all members, including learners. */
   readonly members: readonly number[];
-  /** The slots of the learners. Version 0.1.0 reports neither these nor the index. */
+  /** The slots of the learners. Absent if unknown. */
   readonly learners?: readonly number[];
   /**
    * Present on Cloudflare. The control plane fills in the regions that the tenant's record does not determine,

@@ -109,7 +109,7 @@ interface Setting<Value> {
   readonly patch: v.GenericSchema;
   /** What records and responses hold. If it is optional, they omit the setting until it is used. */
   readonly record: v.GenericSchema<unknown, Value | undefined>;
-  /** The value of a tenant that lacks the setting, as all tenants of earlier versions do. */
+  /** The value of a tenant that lacks the setting, as all do when the setting is new. */
   readonly unset: Value | undefined;
   readonly equals: (a: Value, b: Value) => boolean;
   /** The fields that the members receive. Null if a change need not be sent to them. */

@@ -76,7 +76,7 @@ export async function findCustomer(
   const origin = await originOfId(context, name, id);
   if (origin !== null) return { name, origin };
   if (id === name) return null;
-  // Version 0.7.0 or a lost deployment has purged the ID.
+  // The ID may have been purged without a record of its origin, as by a lost deployment.
   const customer = { name, origin: id };
   const trace = await readFirstOf(context, [purgedKey(name, id), usedKey(id)]);
   return trace || (await copiesOf(context, customer)).length > 0 ? customer : null;

@@ -104,7 +104,7 @@ export const erasureReconciler: Reconciler = {
 const unknownId = (id: string) =>
   new TenantError(
     'not-found',
-    `no tenant with the ID ${id} is known; if it was purged by version 0.7.0 or before a disaster recovery, also pass its name`,
+    `no tenant with the ID ${id} is known; if it was purged, for example before a disaster recovery, also pass its name`,
   );
 
 const auditOf = ({ name, origin, backups }: Erasure) =>

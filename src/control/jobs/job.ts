@@ -114,7 +114,7 @@ export const failurePrefix = 'failures/';
 /** Timestamps have 13 digits until the year 2286, so the keys sort chronologically. */
 export const dueKey = (atMs: number, id: string) => `${duePrefix}${atMs}/${id}`;
 
-/** The error has a key of its own, because version 0.1.0 reads the value of the job's key. */
+/** The error has a key of its own, because the value of the job's key belongs to the job. */
 export const failureKey = (due: string) => failurePrefix + due.slice(duePrefix.length);
 
 /** The ids of each kind. A tenant's job has the tenant's id, which contains neither `*` nor `/`. */

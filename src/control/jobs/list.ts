@@ -38,7 +38,7 @@ export async function listJobs(
     for (const row of rows) {
       const { key } = row;
       const failure = parseFailure(row);
-      // Version 0.1.0 finishes a job without removing its error.
+      // An error may outlast its job.
       const due = duePrefix + positionOf(key);
       if (!failure.isFinal && (await readRows(context, due, '', 1)).length === 0) continue;
       jobs.set(positionOf(key), { ...listed(key), failure });

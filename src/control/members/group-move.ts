@@ -1,7 +1,7 @@
 /**
  * A move whose state is in a row of its own, `moves/{id}`, and which has its own job. It serves the groups
  * that have no record, such as the registry's. It also serves all groups on a cluster of nodes, because
- * version 0.2.0 would continue a move in a record as if there were regions.
+ * a move in a record is planned by region.
  */
 
 import * as v from 'valibot';
@@ -224,7 +224,7 @@ export const groupMoveReconciler: Reconciler = {
     const found = await readGroupMove(context, id);
     if (found === null) return { status: 'done' };
     const tenant = await tenantOf(context, id, found);
-    // Version 0.2.0 changes the size in the record without updating the target.
+    // The record's size overrides a target that is out of date.
     const stored =
       tenant && tenant.size !== found.target.size
         ? await requestMove(context, id, { size: tenant.size, name: tenant.name })

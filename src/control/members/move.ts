@@ -57,13 +57,12 @@ export function withMove(
   const { wanted: _, ...placement } = placementForSize(before, after.tenant.size);
   const { move: earlier, regions } = before.tenant;
   const move = startMove(earlier, reason, regions, after.tenant.regions);
-  // An older version may have begun this resize, without noting which learners it added.
+  // A resize that has begun without a move has not noted which learners it added.
   const borrowing = before.isResizing && !earlier ? { borrowed: [] } : {};
   return {
     ...after,
     tenant: { ...after.tenant, move },
     placement: { ...placement, ...borrowing, ...replacement },
-    // Version 0.1.0 does not support moves, but finishes a resize.
     isResizing: move.reason === 'size',
     due: dueKey(jobTimeMs(), after.tenant.id),
   };
@@ -83,7 +82,7 @@ export async function continueMove(
   let record = await takeOverGroupMove(context, applied);
   const { id, revision, size, regions, replicas, move } = record.tenant;
   const save = async ({ move, placement }: MoveState, { learners }: MovePlan) => {
-    // Version 0.2.0 would remove an operator's learners from a record with both a move and this mark.
+    // The mark lets a later move borrow learners (`withMove`), so it is dropped if the group has others.
     const isResizing = record.isResizing && learners.length === 0 && move.reason === 'size';
     const next = { ...record, tenant: { ...record.tenant, move }, placement, isResizing };
     record = { ...next, modRevision: (await writeRecord(context, record, next)).modRevision };

@@ -25,6 +25,7 @@ import {
   parseFailure,
   type Reconciler,
 } from '../jobs/job.ts';
+import { isJobLost, takeBegunReplacement } from '../legacy/repairs.ts';
 import { leaderStatus } from '../membership.ts';
 import { parseRow } from '../parse-row.ts';
 import { damagedMembers, isWiped, regionsAfterLoss, slotRegions } from '../placement.ts';
@@ -59,8 +60,6 @@ interface MissingMemberWatch {
   readonly name: string;
   /** The time since which each voter has been missing, by slot. */
   readonly since: Readonly<Record<number, number>>;
-  /** Version 0.2.0 has begun this replacement, and may have added a learner for it. */
-  readonly replacing?: Replacement | undefined;
 }
 
 interface Replacement {
@@ -74,12 +73,10 @@ interface Loss extends Replacement, LostMembers {
   readonly record: TenantRecord | null;
 }
 
-const slots = v.array(v.number());
 const monitorSchema: v.GenericSchema<MissingMemberWatch> = v.object({
   due: v.string(),
   name: v.string(),
   since: v.record(v.string(), v.number()),
-  replacing: v.optional(v.object({ lost: slots, voters: slots })),
 });
 
 /** Called at a tenant's leader, or at a damaged member (control/member-control.ts). Throws RegistryError. */
@@ -94,8 +91,7 @@ export async function watchVoters(
   const key = monitorKey(id);
   const row = await readRow(context, key);
   const existing = row && parseRow(monitorSchema, row);
-  // Version 0.1.0 may have dropped the job.
-  if (existing && !isUrgent && (await readRow(context, existing.due)) !== null) return;
+  if (existing && !isUrgent && !(await isJobLost(context, existing.due))) return;
   const due = dueKey(dateMs(), jobIds.replacement(id));
   const monitor: MissingMemberWatch = { name, since: {}, ...existing, due };
   const put = [
@@ -112,7 +108,8 @@ export const replacementReconciler: Reconciler = {
   ownerKeys: ({ subject }) => [monitorKey(subject)],
   async reconcile(context, { subject, state, failures }) {
     const id = subject as TenantId;
-    const { replacing, ...monitor } = parseRow(monitorSchema, state);
+    const { replacing, rest } = takeBegunReplacement(state);
+    const monitor = parseRow(monitorSchema, rest);
     const done: JobOutcome = { status: 'done', writes: { put: [], drop: [monitorKey(id)] } };
     const named = await readRecord(context, tenantKey(monitor.name || id));
     const record = named?.tenant.id === id ? named : null;

@@ -142,7 +142,7 @@ export class TenantBackups {
       const fault = first.chain === 'broken' ? brokenChain : rejected[name];
       return fault ? `${name} cannot be restored: ${fault}` : `${name} was not available at first`;
     }
-    // Version 0.2.0 records no names. A revision that a whole round has not saved points to a missing file.
+    // Without a recorded name, a revision that a whole round has not saved points to a missing file.
     const isOld = used && (this.source.backupMs ?? 0) - used.atMs >= roundMsMin - 5_000;
     if (recorded === undefined && isOld && usage && usage.revision > used.revision)
       return `no backup has revision ${usage.revision}, which the tenant had reached`;

@@ -40,10 +40,10 @@ async function awaitsRestore(context: ControlContext, id: TenantId): Promise<boo
   const row = await readRow(context, tenantRestoreKey(id));
   if (row === null) return false;
   const { state } = parseTenantRestore(row);
-  // Version 0.8.0 finishes a restore without this step.
+  // A row may still have this step after its restore has ended.
   if (state.step === 'retiring' && state.retiresName) return isRunning(restore);
   if (state.step !== 'held') return resultOf(state) === 'waiting';
-  // Version 0.1.0 may have deleted the tenant without updating this row.
+  // The row may not show that the tenant was deleted.
   const { name, record } = state.entry;
   return !record || (await readRecord(context, tenantKey(name)))?.tenant.id === id;
 }

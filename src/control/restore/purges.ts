@@ -103,7 +103,7 @@ export async function readPurges(
     const purges = markers.purgesOf(name);
     const keptMs = markers.lastKeptMs({ name, id: origin }, source.sharedFromMs);
     if (purges.every(({ atMs }) => atMs <= keptMs)) return last !== undefined || keptMs >= savedMs;
-    // Versions up to 0.7.0 write no `kept` marker, and do not mark the purge of a tenant without a backup.
+    // A purge may have no `kept` marker, and that of a tenant without a backup may have no marker at all.
     if (last === undefined || last.id === entry.id || last.newest === null) return false;
     const others = [entry, ...listed].filter((other) => other !== last).map(folderOf);
     return purges.every(({ folder, atMs }) => atMs < savedMs || others.includes(folder));

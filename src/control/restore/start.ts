@@ -1,6 +1,7 @@
 /**
  * Handles the operator's requests to start a restore of the whole deployment, and to dismiss one.
  */
+
 import { dateMs } from '../../common/runtime/clock.ts';
 import { randomId } from '../../group/snapshot/write.ts';
 import { jobTimeMs } from '../agreed-time.ts';
@@ -14,6 +15,7 @@ import { holdRestored } from '../backups/retention.ts';
 import { startRoundNow } from '../backups/round.ts';
 import { configuredDestination } from '../backups/storage.ts';
 import { dueKey, failureKey, jobIds } from '../jobs/job.ts';
+import { restoreLostJob } from '../legacy/repairs.ts';
 import { parseEach } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -78,9 +80,7 @@ export async function startRestore(
     const isSame = isSameRequest(existing, requested);
     if (!(await isStuck(context, existing))) {
       if (!isSame) throw stillRunning();
-      // Version 0.1.0 deletes a job that it does not know.
-      if ((await readRow(context, existing.due)) === null)
-        await commit(context, { unchanged: [], put: [[existing.due, '']], drop: [] });
+      await restoreLostJob(context, existing.due);
       return existing;
     }
     // The source is chosen again, because the file that the import cannot read may be lost for good.

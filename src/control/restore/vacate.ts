@@ -116,7 +116,8 @@ async function inspect(context: ControlContext, id: TenantId, extraSlots: Iterab
   const inspectAt = async (slot: number) => {
     const step = { case: 'inspect', value: true } as const;
     const { occupant } = await sendStep(context.env, id, '', step, { place: slot });
-    if (!occupant) throw new Unfinished(`member ${slot} of ${id} runs an older version`);
+    if (!occupant)
+      throw new Unfinished(`member ${slot} of ${id} has not reported what its slot holds`);
     occupants.set(slot, occupant);
     if (isUsed(occupants)) foundData.resolve();
     return occupant.places;

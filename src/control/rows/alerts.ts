@@ -18,12 +18,12 @@ export type Subject = { readonly id: string } & Pick<
   'name' | 'attention' | 'expiring_tokens'
 >;
 
-/** The state of an alert's job. Jobs written by version 0.1.0 have none of the optional fields. */
+/** The state of an alert's job. Its optional fields are absent if unknown. */
 export interface Alert {
   readonly name: string;
   /** The `webhook-id`. */
   readonly message: string;
-  /** Version 0.12.0 rejects a row without this field. */
+  /** Version 0.13.0 rejects a row without this field. */
   readonly pauseMs: number;
   readonly atMs?: number;
   readonly before?: readonly Reason[];

@@ -16,7 +16,7 @@ export interface BackupEntry {
    * tenant's.
    */
   readonly selectors: readonly BackupSelector[];
-  /** The name of its newest backup, or null if it has none. Version 0.2.0 does not record it. */
+  /** The name of its newest backup, or null if it has none. Absent if unknown. */
   readonly newest?: string | null;
   /** Backups that have later dates than `newest`, but existed before it. */
   readonly replaced?: readonly string[] | undefined;
@@ -31,7 +31,7 @@ export interface BackupEntry {
 
 /** Both times are inclusive. */
 export interface BackupSelector {
-  /** A Raft group, `none` for backups of version 0.1.0, or `any`. */
+  /** A Raft group, `none` for backups whose names have none, or `any`. */
   readonly group: string;
   readonly fromMs: number;
   /** If this is absent, the restore chooses the limit (restore/source.ts). */

@@ -2,8 +2,7 @@
  * The records of the tenants that nobody has registered: implicit tenants, and `default` until a setting changes.
  *
  * Such a record follows from the tenant's last report, is marked `implicit`, and has a `modRevision` of 0, like any
- * record that is not in `tenants/`. Earlier releases list only that prefix, so they never prune these tenants. They
- * do back up those in `implicit/`, and `default` separately, so its report is in `usage/`.
+ * record that is not in `tenants/`. The report of `default` is in `usage/`, and those of the others are in `implicit/`.
  */
 
 import { isScratchName } from '../../common/protocol/drill.ts';

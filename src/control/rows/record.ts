@@ -55,7 +55,7 @@ export const moveStalledMs = 300_000;
  */
 export type Origin = NonNullable<Tenant['origin']>;
 
-/** A random ID without a recorded origin counts as a reused name, because version 0.2.0 recorded none. */
+/** A random ID without a recorded origin counts as a reused name. */
 export function originOf({ name, id, origin }: Pick<Tenant, 'name' | 'id' | 'origin'>): Origin {
   return origin ?? { id, is_first: id === name };
 }
@@ -74,7 +74,7 @@ export interface Copy {
   readonly isWhole?: true;
   /**
    * The slot that gets the snapshot instead of slot 1, because a node was down. It becomes the record's `founders`
-   * only with the state `active`, because version 0.6.0 starts the founders of a new tenant without data.
+   * only with the state `active`, because the founders of a tenant that is being created start without data.
    */
   readonly founders?: Founders | undefined;
   /** The snapshot that is being sent, or null if a new one has to be opened. */
@@ -198,7 +198,7 @@ export interface TenantRecord {
   readonly usage?: TenantUsage | undefined;
   /**
    * The revision at which a deleted tenant's group was known to be closed. Read it with `isClosed`. It is not a
-   * flag, because version 0.3.0 keeps unknown fields when it undeletes a tenant.
+   * flag, so a value that has outlasted an undeletion has no effect.
    */
   readonly closedRevision?: number | undefined;
   /** An implicit tenant has this until its adoption is finished. Read it with `servingState`. */

@@ -61,7 +61,7 @@ export interface Restore {
   readonly phase: 'importing' | 'claiming' | 'loading' | 'done';
   /** The number of the registry's batches that have been imported. */
   readonly imported: number;
-  /** Where reading continues, and how many batches come before. Version 0.8.1 leaves it behind `imported`. */
+  /** Where reading continues, and how many batches come before. It may be behind `imported`. */
   readonly reading?: { readonly from: ReadPosition; readonly before: number } | undefined;
   /** Where the search for unlisted tenants continues, and how often it has failed there. */
   readonly searched?: SearchPosition | undefined;

@@ -2,12 +2,13 @@
  * The row `restores/{id}`, which holds one tenant's progress in a restore of the whole deployment, and
  * afterwards its result. The id is the one that the tenant had in the lost deployment.
  *
- * The code works with one explicit state. The row keeps the separate fields that version 0.2.0 reads.
+ * The code works with one explicit state. The row has separate fields instead, which `stateOf` combines.
  */
 
 import * as v from 'valibot';
 import type { TenantId } from '../../common/protocol/member.ts';
 import { restoreResults } from '../../common/protocol/responses/admin.ts';
+import { upgradeTenantRestore } from '../legacy/rows.ts';
 import { InvalidRow, parseRow } from '../parse-row.ts';
 import {
   type ControlContext,
@@ -133,7 +134,7 @@ type StoredRow = Pick<TenantRestore, 'run' | 'name' | 'id' | 'origin'> &
     readonly result: RestoreResult;
     readonly isRetired?: true;
     readonly stage?: 'claimed' | 'loaded';
-    /** The entry of the state `deleted`. Version 0.2.0 would copy `entry` into the registry's backups. */
+    /** The entry of the state `deleted`. `stateOf` would take `entry` for that of a tenant that is held. */
     readonly deletedEntry?: BackupEntry;
     readonly hadRecord?: true;
     readonly shrunkFrom?: number;
@@ -162,13 +163,9 @@ const storedSchema = v.object({
 
 /** Throws InvalidRow. */
 export function parseTenantRestore(row: Row): TenantRestore {
-  const stored = parseRow(storedSchema, row) as unknown as StoredRow;
-  const { run, name, id, origin, hadRecord, shrunkFrom, failures: count, detail, result } = stored;
+  const stored = upgradeTenantRestore(parseRow(storedSchema, row) as unknown as StoredRow);
+  const { run, name, id, origin, hadRecord, shrunkFrom, failures: count, detail, note } = stored;
   const failures = count ? { count, error: detail ?? '' } : undefined;
-  // Version 0.2.0 stores only the text, and does not update a note that it finds.
-  const isNoted = failures !== undefined || stored.note?.detail === detail;
-  const isIncomplete = result !== 'restored' || /older backup|tokens|members/.test(detail ?? '');
-  const note = isNoted ? stored.note : detail === undefined ? undefined : { detail, isIncomplete };
   const vacated = { ...(hadRecord && { hadRecord }), ...(shrunkFrom && { members: shrunkFrom }) };
   return { run, name, id, state: stateOf(stored), note, failures, origin, vacated };
 }
@@ -191,14 +188,12 @@ function stateOf(stored: StoredRow): RestoreState {
 export function serializeTenantRestore(restore: TenantRestore): string {
   const { run, name, id, state, note, failures, origin, vacated } = restore;
   const { step, ...fields } = state;
-  const legacyFields = {
-    // Version 0.8.0 must skip such a row, because it would leave the tombstones without retiring the name.
+  const stepFields = {
     retiring: {
       isRetired: true,
       retiresName: undefined,
       ...('retiresName' in state && state.retiresName && { result: 'skipped' }),
     },
-    // Version 0.2.0 must not load a backup into an id that is in use.
     loading: 'successor' in state && state.successor ? {} : { stage: 'claimed' },
     growing: { stage: 'loaded' },
     deleted: { entry: undefined, deletedEntry: 'entry' in state ? state.entry : undefined },
@@ -213,7 +208,7 @@ export function serializeTenantRestore(restore: TenantRestore): string {
     id,
     result: resultOf(state),
     ...fields,
-    ...legacyFields,
+    ...stepFields,
     origin,
     hadRecord: vacated?.hadRecord,
     shrunkFrom: vacated?.members,

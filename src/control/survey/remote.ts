@@ -49,7 +49,7 @@ export async function surveyNearRegistry(base: UsageContext, query: SurveyQuery)
   return survey ?? surveyTenants({ ...base, deadline }, query);
 }
 
-/** Returns null if the member fails, or runs an earlier release. */
+/** Returns null if the member fails. */
 function requestSurvey(env: ControlEnv, request: SurveyRequest): Promise<Survey | null> {
   return withTimeout(request.timeoutMs, async () => {
     const stub = memberStub(env, systemTenant, request.readsFrom.slot);

@@ -124,7 +124,7 @@ async function readUnrestored(context: ControlContext, id: TenantId): Promise<Le
 
 /**
  * Queries the ID's group and its successors, for an ID without a row in the registry. That includes a tenant
- * that version 0.7.0 has replaced and purged.
+ * that was replaced, and purged without a trace.
  */
 async function askGroups(env: ControlEnv, id: TenantId): Promise<Lead | 'open' | null> {
   const status = await groupStatus(env, id);

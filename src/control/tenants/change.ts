@@ -14,6 +14,7 @@ import { groupSize } from '../../group/env.ts';
 import { jobTimeMs } from '../agreed-time.ts';
 import { placesByRegion } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
+import { hasMoveWithoutJob } from '../legacy/repairs.ts';
 import { voterMoveOf, withMove } from '../members/move.ts';
 import { hasImposedSize, placerOf } from '../members/region-placer.ts';
 import { applyRecord, disableLocalReads } from '../members/settings.ts';
@@ -51,7 +52,7 @@ export function isOutgrownSize({ env }: ControlContext, name: string, size: unkn
 }
 
 /**
- * Scripts written for 0.5.0 may give a cluster's `default` the size of a new tenant.
+ * A script may give every tenant the size of a new one, including a cluster's `default`.
  * Returns the patch without that size.
  */
 export function withoutFormerSize(
@@ -199,8 +200,7 @@ async function save(
     (patch.size !== undefined && !move && (await hasOtherSize(context, before)));
   const growsWithNodes = before.growsWithNodes && patch.size === undefined;
   const isSame = tenant === before.tenant && growsWithNodes === before.growsWithNodes;
-  // Version 0.1.0 drops the job of a move that it does not understand.
-  const hasLostJob = before.tenant.move !== undefined && before.due === null;
+  const hasLostJob = hasMoveWithoutJob(before);
   // Regions mean nothing on a cluster of nodes, so there they are only recorded.
   const isByRegion = placesByRegion(context.env);
   // A patch that repeats the tenant's replicas checks the group again, and repairs it.

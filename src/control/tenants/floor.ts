@@ -28,7 +28,6 @@ const lookupMs = 2_000;
 const statusOf = (env: ControlEnv, id: TenantId) =>
   groupStatus(env, id, { [withMetrics]: '1', [withHistory]: '1' });
 
-/** A member of 0.12.0 does not report other data, so its tenant counts as used. */
 const hasOnlyFloor = (member: MemberStatus | undefined, floor: number) =>
   member !== undefined && member.revision <= floor && member.metrics?.hasOtherData === false;
 

@@ -20,7 +20,7 @@ import { placerOf } from '../members/region-placer.ts';
 import { firstRunDelayMs, moveStalledMs, placementOf, type TenantRecord } from '../rows/record.ts';
 import { isPlaceholder } from '../rows/tenant-restore.ts';
 
-/** Version 0.2.0 finishes a tenant's job without turning on local reads, so only the group's report shows that. */
+/** A tenant's job may have ended without turning on local reads, which only the group's report shows. */
 export function lacksLocalReads({ tenant }: TenantRecord, usage: TenantUsage | undefined): boolean {
   return tenant.local_reads === true && usage !== undefined && !usage.hasLocalReads;
 }

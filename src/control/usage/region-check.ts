@@ -1,5 +1,5 @@
 /**
- * Reports of version 0.3.0 do not name the members' regions, and a tenant without writes sends no new report.
+ * A stored report may not name the members' regions, and a tenant without writes sends no new report.
  * The list of tenants that need attention therefore queries such a tenant's members, until all have responded.
  */
 
@@ -45,7 +45,7 @@ function incomplete(
   records: readonly TenantRecord[],
   reports: ReadonlyMap<string, TenantUsage>,
 ) {
-  // Under `npm start`, such a report comes from version 0.9.0 or earlier, whose members have no regions.
+  // Under `npm start`, a report without regions comes from members that have none.
   const mayLackRegions = configOf(env).platform === 'dev';
   return records
     .flatMap((record) => {

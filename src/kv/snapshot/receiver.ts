@@ -48,9 +48,8 @@ export interface Receiving {
 export type ChunkResult = 'received' | 'notNext' | 'unreadable';
 
 /**
- * The prefixes of the ID in kv_reception. A transfer without one began in version 0.1.0, which received into other
- * tables. Version 0.12.0 knows only the first. It must not continue a transfer that has packed responses, because its
- * plain rows would hide them.
+ * The prefixes of the ID in kv_reception. A transfer without one was received into the row tables (legacy/), and
+ * cannot continue. The second prefix marks a transfer that has packed responses.
  */
 const idPrefix = 'packed:';
 const withResponsesPrefix = 'responses:';
@@ -76,7 +75,7 @@ export class SnapshotReceiver {
   private receiving: Receiving | null = null;
   private header: Uint8Array | null = null;
   private loader: VersionLoader | null = null;
-  /** The row describes a transfer that version 0.1.0 began. */
+  /** The row describes a transfer without a prefix. */
   private isRowStale = false;
 
   /** Writes nothing. `tables` has the names of all existing tables. */

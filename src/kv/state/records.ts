@@ -48,7 +48,7 @@ export type Kind = (typeof kinds)[keyof typeof kinds];
 
 /**
  * A client's backup omits these records, because they belong to the service or grant access to the
- * tenant. Files from older releases contain the secret, which a restore drops.
+ * tenant. A restore drops the secret if a file has one.
  */
 export const notInBackups: ReadonlySet<number> = new Set([
   kinds.secret,

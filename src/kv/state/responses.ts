@@ -2,7 +2,7 @@
  * Stores the queue of idempotent commands' results. commands/once.ts decides what is added and evicted.
  *
  * From rules 19 on, a record stays in memory until the progress is saved, and then joins a packed row. Older
- * rules, and the snapshots that 0.12.0 receives, write plain rows, which therefore precede all packed ones.
+ * rules write plain rows, which therefore precede all packed ones.
  *
  * A plain row is written at once, but its entry may stay unsaved and be applied again after a restart. So rows
  * after `onceLast` are ignored, and the rows of evicted records stay until the progress is saved.

@@ -24,7 +24,7 @@ interface Size {
 export class LiveSize {
   private last = { revision: 0, untilMs: Number.NEGATIVE_INFINITY, bytes: 0, storedBytes: 0 };
 
-  /** Returns null for a store of version 0.1.0 that has not been converted yet. */
+  /** Returns null for a store that has not been converted to packed rows yet. */
   measure(versions: VersionStore, revision: number, nowMs: number): Size | null {
     const { pages } = versions;
     if (!(pages instanceof KeyPages)) return null;

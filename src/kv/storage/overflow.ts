@@ -2,8 +2,8 @@
  * The positions of older versions that no longer fit into the page of their key (kv_older). With them, a read
  * at any revision finds its version without searching the history.
  *
- * A row lists the consecutive versions of one key before the version at `rev` and `sub`. Version 0.1.0 does not
- * write these rows, so a list may have gaps, and the table is created when the first row is written.
+ * A row lists the consecutive versions of one key before the version at `rev` and `sub`. A stored
+ * list may have gaps, and the table is created when the first row is written.
  */
 import type { Position } from '../common/position.ts';
 import type { Sql } from '../common/sql.ts';

@@ -2,8 +2,8 @@
  * The interface to the saved versions of keys. The version store reads and writes them only through
  * it.
  *
- * Every member uses packed rows (`packedTables`). A store that version 0.1.0 wrote has a row for
- * each version (legacy/) until it is converted.
+ * Every member uses packed rows (`packedTables`). A store in the old layout (legacy/) has a row for
+ * each version until it is converted.
  *
  * Nothing here opens a transaction. If a write throws, the caller drops the object.
  */

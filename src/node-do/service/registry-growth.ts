@@ -2,7 +2,7 @@
  * Decides which writes the registry's quota applies to: those that add a tenant or daily usage. All others are
  * bounded for each tenant, so a full registry still deletes and suspends tenants, and runs its jobs.
  *
- * The keys (src/control/rows) decide, not a flag, so the writes of earlier releases are treated alike.
+ * The keys (src/control/rows) decide, so no writer has to set a flag.
  */
 import type { Command } from '../../common/gen/command_pb.js';
 import { operationsOf } from '../../kv/commands/table.ts';

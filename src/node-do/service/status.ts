@@ -20,7 +20,8 @@ import type { LocalMember } from '../local-member.ts';
 import type { Peers } from '../peers/peers.ts';
 import type { CodeVersion, Platform } from '../platform.ts';
 import type { Identity } from '../storage/identity.ts';
-import { loadCreationHint, loadOldRegion } from '../storage/region.ts';
+import { loadOldRegion } from '../storage/legacy.ts';
+import { loadCreationHint } from '../storage/region.ts';
 import { quotaBytesOf } from '../upkeep/quota.ts';
 import type { WatchHub } from '../watch/hub.ts';
 

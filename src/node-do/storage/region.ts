@@ -2,11 +2,11 @@
  * Records where this object is. Cloudflare uses the hint of the first call to an object, whatever
  * that call is for.
  *
- * Up to version 0.3.0, a group could create its unused founding slots without a hint, and left them empty. Such an
- * object looks new. A founding slot's hint therefore counts only if its group is founded after the hint was saved.
+ * An unused founding slot may exist without a hint (legacy.ts), and then looks new. So a founding slot's hint counts
+ * only if its group is founded after the hint was saved.
  */
 import type { Sql } from '../../kv/common/sql.ts';
-import { creationHintTable, regionTable } from './schema.ts';
+import { creationHintTable } from './schema.ts';
 
 /** A second row with this name marks the hint as unconfirmed. */
 const unconfirmed = 'unconfirmed';
@@ -33,10 +33,4 @@ function lastRow(sql: Sql): string | null {
   if (!sql.first(creationHintTable.find)) return null;
   const row = sql.first('SELECT name FROM creation_hint ORDER BY rowid DESC LIMIT 1');
   return (row?.[0] ?? null) as string | null;
-}
-
-/** Version 0.2.0 saved a hint only when the slot joined a group, so the object may be elsewhere. */
-export function loadOldRegion(sql: Sql): string | null {
-  if (!sql.first(regionTable.find)) return null;
-  return (sql.first('SELECT name FROM member_region')?.[0] ?? null) as string | null;
 }

@@ -104,9 +104,6 @@ export const clearedTable = lazyTable(
 /** The location hint that this object was created with (region.ts). It may be the only table. */
 export const creationHintTable = lazyTable('creation_hint', '(name TEXT NOT NULL)');
 
-/** Written by version 0.2.0 instead of `creation_hint`. */
-export const regionTable = lazyTable('member_region', '(name TEXT NOT NULL)');
-
 /** The term in which a client has chosen this member as the leader (upkeep/home-region.ts). */
 export const leaderPinTable = lazyTable(
   'leader_pin',

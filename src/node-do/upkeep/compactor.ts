@@ -1,6 +1,6 @@
 /**
  * Background work on the tables: deletes rows that a compaction has dropped or that a snapshot has replaced,
- * and converts a store of version 0.1.0 to packed rows (kv/legacy/conversion.ts). Each step is a bounded transaction
+ * and converts a store in the old layout to packed rows (kv/legacy/conversion.ts). Each step is a bounded transaction
  * in an event of its own, so that no turn gets longer. After a restart the work continues.
  */
 import type { ConversionError } from '../../common/reports/conversion.ts';

@@ -26,7 +26,7 @@ const pauseMaxMs = 600_000;
 /** An idle leader does not stay awake for a longer pause. Its next request or instance tries again. */
 const awakeMaxMs = 20_000;
 
-/** Empty if the tenant has no regions. Settings from version 0.1.0 have only the founding regions. */
+/** Empty if the tenant has no regions. Without a `leaderRegion`, the first founding region leads. */
 export function leaderRegionOf(settings: TenantSettings | null): string {
   return settings?.leaderRegion ?? settings?.regions[0] ?? '';
 }

@@ -47,8 +47,7 @@ export class Listing {
 
   /** Lets the procedures' calls go to the leader. Throws TypeError. */
   constructor(functions: readonly unknown[]) {
-    // A separate `quorate-client` of 0.12.0 has plans that this leader cannot check, so its procedures run in their caller.
-    const all = new Set(functions.map(definitionOf).filter((each) => 'isTask' in each));
+    const all = new Set(functions.map(definitionOf));
     for (const definition of all) {
       const { name, onFailure } = definition;
       if (this.definitions.has(name))
@@ -85,9 +84,9 @@ export class Listing {
 
 function definitionOf(listed: unknown): Definition {
   const definition = Object(listed)[definitionKey];
-  if (definition) return definition;
+  if (definition?.isTask !== undefined) return definition;
   throw new TypeError(
-    'withProcedures() needs the results of procedure() or task(), as in withProcedures(buy, refund)',
+    'withProcedures() needs the results of procedure() or task(), as in withProcedures(buy, refund). A separate quorate-client must be 0.13.0 or later',
   );
 }
 

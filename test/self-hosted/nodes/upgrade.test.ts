@@ -230,14 +230,3 @@ it('a rollback keeps every write after a node and a lock holder have died', opti
   await finish();
   expect((await c.quorate('status')).stdout).toContain('Do not stop a node: no response from a');
 });
-
-it('a node with ALLOW_ROLLBACK_TO does not start, and so keeps its rollback', options, async () => {
-  const [node] = await startReleasedCluster();
-  await node.stop('SIGTERM');
-  const allowed = { ALLOW_ROLLBACK_TO: '0.11.0' };
-  await expect(node.start('present', allowed)).rejects.toThrow(
-    'can roll back only to the last release',
-  );
-  await node.start('released', allowed);
-  await node.untilSafe();
-});

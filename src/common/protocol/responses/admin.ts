@@ -105,7 +105,7 @@ export const adminSchemas = {
         taken_at: v.optional(v.string()),
         revision: v.optional(wholeNumber),
         bytes: v.optional(wholeNumber),
-        /** The Raft group that was saved. Backups of version 0.1.0 have none. */
+        /** The Raft group that was saved. Absent if unknown. */
         group: v.optional(v.string()),
         /** Why the tenant's backups currently fail. */
         fault: v.optional(v.string()),

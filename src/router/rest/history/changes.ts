@@ -3,7 +3,7 @@
  * revision range of the first page, so paging terminates although the keys keep changing.
  *
  * A cursor is the base64url of `{asc|desc}.{from}.{to}.{revision}.{index in the revision}`. If its request has selected
- * keys, `from` has a leading zero, which a router of 0.12.0 reads as part of the number.
+ * keys, `from` has a leading zero.
  */
 import { create } from '@bufbuild/protobuf';
 import { base64Encode } from '@bufbuild/protobuf/wire';

@@ -7,7 +7,7 @@
  * access to nothing that its client may not read anyway.
  *
  * A cursor of the kind `key` also carries its order, as one zero before the count for `asc`, and two
- * for `desc`. A router of 0.12.0 reads those as part of the number, and writes none.
+ * for `desc`. Without them, it continues in the requested order.
  *
  * A cursor also appears in the `Link` header, whose size clients limit. A long key is therefore
  * replaced by `{beginning}.{revision that wrote the key}.{hash}`, and the next request looks the
