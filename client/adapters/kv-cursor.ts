@@ -5,13 +5,14 @@ export type ListPosition = [name: string, oldCursor?: string | null];
 
 /** Applications put cursors into URLs, so these use base64url. */
 export function cursorOf(position: ListPosition): string {
-  const base64 = btoa(encodeURIComponent(JSON.stringify(position)));
-  return base64.replaceAll('+', '-').replaceAll('=', '');
+  const bytes = new TextEncoder().encode(encodeURIComponent(JSON.stringify(position)));
+  return bytes.toBase64({ alphabet: 'base64url', omitPadding: true });
 }
 
 export function positionIn(cursor: string): ListPosition {
   try {
-    const [name, oldCursor] = JSON.parse(decodeURIComponent(atob(cursor.replaceAll('-', '+'))));
+    const bytes = Uint8Array.fromBase64(cursor, { alphabet: 'base64url' });
+    const [name, oldCursor] = JSON.parse(decodeURIComponent(new TextDecoder().decode(bytes)));
     return [name, oldCursor];
   } catch (cause) {
     throw invalid('the cursor is invalid; pass the cursor of an earlier list', cause);

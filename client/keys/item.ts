@@ -30,7 +30,6 @@ export const itemShape = {
   version: 'number',
 } as const;
 
-const hexDigits = '0123456789abcdef';
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: false, ignoreBOM: true });
 
@@ -152,7 +151,7 @@ export function documentOf(item: Item<unknown>): string {
   const text = item.text();
   if (!text.startsWith('\ufffd\ufffd')) return text.replace(/^\ufeff/, '');
   const { bytes } = item;
-  const label = { fffe: 'utf-16le', feff: 'utf-16be' }[hex(bytes.subarray(0, 2), '')];
+  const label = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.subarray(0, 2).toHex()];
   return label ? new TextDecoder(label).decode(bytes) : text;
 }
 
@@ -231,7 +230,7 @@ export function encodeKey(key: Key): Uint8Array {
 
 /** A TextEncoder would silently replace a lone surrogate. */
 function wellFormed(text: string, description: string): string {
-  if (!(text.isWellFormed?.() ?? !/\p{Surrogate}/u.test(text)))
+  if (!text.isWellFormed())
     throw invalid(`${description} contains a lone surrogate, which UTF-8 cannot encode`);
   return text;
 }
@@ -241,34 +240,14 @@ export function keyOf(text: string, encoding?: string | null): Key {
   return encoding ? decodeField(text, encoding) : text;
 }
 
-/** Older runtimes lack these methods. */
-type NativeBase64 = { fromBase64?(text: string): Uint8Array; toBase64?(): string };
-
 function decodeField(text: string, encoding?: string): Uint8Array {
-  if (encoding !== 'base64') return encoder.encode(text);
-  const native = (Uint8Array as NativeBase64).fromBase64?.(text);
-  if (native) return native;
-  // `Uint8Array.from` with a function takes many times as long.
-  const binary = atob(text);
-  const bytes = new Uint8Array(binary.length);
-  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
-  return bytes;
-}
-
-export function base64(bytes: Uint8Array): string {
-  const native = (bytes as NativeBase64).toBase64?.();
-  if (native !== undefined) return native;
-  let text = '';
-  // The bytes are converted in chunks, because a function call takes a limited number of arguments.
-  for (let offset = 0; offset < bytes.length; offset += 8_192)
-    text += String.fromCharCode(...bytes.subarray(offset, offset + 8_192));
-  return btoa(text);
+  return encoding === 'base64' ? Uint8Array.fromBase64(text) : encoder.encode(text);
 }
 
 /** Percent-encodes any bytes for a query. */
 export function inQuery(key: Key): string {
   if (typeof key === 'string') return encodeURIComponent(wellFormed(key, 'a key'));
-  return hex(ArrayBuffer.isView(key) ? key : encodeKey(key), '%');
+  return (ArrayBuffer.isView(key) ? key : encodeKey(key)).toHex().replace(/../g, '%$&');
 }
 
 /** Percent-encodes a name as one segment of a path. `description` describes the name in an error. */
@@ -279,11 +258,4 @@ export function inPath(name: string, description: string): string {
   if (['', '.', '..'].includes(String(name)))
     throw invalid(`${description} cannot be "${name}" in a URL`);
   return encodeURIComponent(wellFormed(String(name), description));
-}
-
-/** Returns two hex digits for each byte, each pair preceded by `mark`. */
-export function hex(bytes: Uint8Array, mark: string): string {
-  let text = '';
-  for (const byte of bytes) text += mark + hexDigits[byte >> 4] + hexDigits[byte & 15];
-  return text;
 }

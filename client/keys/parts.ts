@@ -1,6 +1,5 @@
 /** Addresses and compares the parts of values. */
 import { isInstance, isObject, tagOf } from '../util/tag.ts';
-import { base64 } from './item.ts';
 
 export type Path = readonly string[];
 
@@ -52,7 +51,8 @@ export function plain(value: unknown, onOpaque = () => {}, outer: unknown[] = []
 /** Returns a shallow copy of what an instance shows. */
 function formOf(value: Record<string, unknown>, onOpaque: () => void): unknown {
   const tag = tagOf(value);
-  if (tag === 'Uint8Array' || tag === 'ArrayBuffer') return base64(new Uint8Array(value as never));
+  if (tag === 'Uint8Array' || tag === 'ArrayBuffer')
+    return new Uint8Array(value as never).toBase64();
   const parts = tag === 'Set' || tag === 'Map' ? Array.from<unknown[]>(value as never) : undefined;
   if (parts) return tag === 'Set' || isObject(parts[0]?.[0]) ? parts : Object.fromEntries(parts);
   const isConverted = typeof value.toJSON === 'function';

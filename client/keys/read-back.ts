@@ -1,7 +1,7 @@
 /** Runs a schema on a value that is about to be stored, and finds where it returns something else. */
 import { parse } from '../transport/shape.ts';
 import { isObject } from '../util/tag.ts';
-import { base64, encodeValue, Item, inexactNumbersIn, type Value, type WireItem } from './item.ts';
+import { encodeValue, Item, inexactNumbersIn, type Value, type WireItem } from './item.ts';
 import { isDate } from './lost-dates.ts';
 import {
   copyOf,
@@ -32,7 +32,7 @@ export function encodeForSchema(given: unknown, what: string): Body {
 
 export async function readBody(schema: Schema<unknown>, body: Body, what: string): Promise<Read> {
   const wire =
-    typeof body === 'string' ? { value: body } : { value: base64(body), encoding: 'base64' };
+    typeof body === 'string' ? { value: body } : { value: body.toBase64(), encoding: 'base64' };
   const { input, value } = await decode(schema, new Item(wire as WireItem), what);
   let copy: unknown;
   return {

@@ -21,15 +21,7 @@ import {
   type WireCounter,
   wireIncrement,
 } from './counter.ts';
-import {
-  base64,
-  encodeKey,
-  encodeValue,
-  Item,
-  type Key,
-  type Value,
-  type WireItem,
-} from './item.ts';
+import { encodeKey, encodeValue, Item, type Key, type Value, type WireItem } from './item.ts';
 
 /** The most comparisons, and the most operations in a branch, of a transaction that only reads. */
 export const txnOperationsMax = 128;
@@ -260,6 +252,6 @@ export function wirePart(part: object): object {
     names.push('value');
   }
   if (names.every((name) => typeof fields[name] === 'string')) return fields;
-  for (const name of names) fields[name] = base64(encodeKey(fields[name] as Key));
+  for (const name of names) fields[name] = encodeKey(fields[name] as Key).toBase64();
   return { ...fields, encoding: 'base64' };
 }

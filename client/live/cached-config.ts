@@ -205,8 +205,7 @@ function configOf<T extends object>(
 
 function entryFor({ binding, bases, token }: Settings, prefix: string): Entry {
   const [owner, tenant] = cacheOwnerOf(binding, caches);
-  const cache = caches.get(owner) ?? new Map<string, Entry>();
-  caches.set(owner, cache);
+  const cache = caches.getOrInsertComputed(owner, () => new Map<string, Entry>());
   const name = JSON.stringify([bases, tenant, token, prefix]);
   const drop = () => cache.delete(name);
   const entry = cache.get(name) ?? { matched: new WeakMap(), triedMs: 0, suspendedMs: 0, drop };

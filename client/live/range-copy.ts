@@ -1,6 +1,6 @@
 /** A copy of the keys in a range, or of its first keys: how it is read, and how a change applies to it. */
 
-import { encodeKey, hex, type Item, type Key } from '../keys/item.ts';
+import { encodeKey, type Item, type Key } from '../keys/item.ts';
 import { type List, pagesOf } from '../keys/list.ts';
 import type { ApiRequest, CallOptions, Calls } from '../transport/calls.ts';
 import type { Range } from '../transport/query.ts';
@@ -122,12 +122,7 @@ const keyIds = new WeakMap<object, string>();
  * neither, because it may be base64, and JavaScript compares UTF-16.
  */
 export function keyIdOf(owner: { readonly keyBytes: Uint8Array }): string {
-  let id = keyIds.get(owner);
-  if (id === undefined) {
-    id = hex(owner.keyBytes, '');
-    keyIds.set(owner, id);
-  }
-  return id;
+  return keyIds.getOrInsertComputed(owner, () => owner.keyBytes.toHex());
 }
 
 /** A tenant that was wiped may reuse a revision for a different value. */

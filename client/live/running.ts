@@ -19,9 +19,7 @@ const stoppedMax = 32;
 const byClient = new WeakMap<Calls, RunningStores>();
 
 export function runningStoresOf(calls: Calls): RunningStores {
-  const running = byClient.get(calls) ?? new RunningStores(calls);
-  byClient.set(calls, running);
-  return running;
+  return byClient.getOrInsertComputed(calls, () => new RunningStores(calls));
 }
 
 class RunningStores {

@@ -1,7 +1,7 @@
 /** One caller's claim on a key of `remember`. Every write is conditional, so it can be repeated. */
 
 import { QuorateError } from '../errors.ts';
-import { hex, Item, type Key } from '../keys/item.ts';
+import { Item, type Key } from '../keys/item.ts';
 import { type Compare, type Operation, txnShape, type WireTxnResult, wireOf } from '../keys/txn.ts';
 import type { ApiRequest, Calls } from '../transport/calls.ts';
 import { abortedBy, deadline, within } from '../transport/deadline.ts';
@@ -11,7 +11,7 @@ import { type Duration, msOf, nowMs } from '../util/time.ts';
 import { keepRenewing, type Renew, type Renewal, retiring } from './lease.ts';
 
 export class Claim {
-  readonly id = hex(crypto.getRandomValues(new Uint8Array(16)), '');
+  readonly id = crypto.getRandomValues(new Uint8Array(16)).toHex();
   private readonly sinceMs = nowMs();
   private readonly calls: Calls;
   private readonly put: Operation & { type: 'put'; ttl: Duration };

@@ -1,6 +1,6 @@
 /** Keys and ranges in a form that can be matched and sorted as bytes. */
 import { invalid } from '../errors.ts';
-import { base64, encodeKey, hex, type Key, keyOf, type WireItem } from '../keys/item.ts';
+import { encodeKey, type Key, keyOf, type WireItem } from '../keys/item.ts';
 
 /** A key's bytes in hexadecimal, so that IDs sort like keys. */
 export type KeyId = string;
@@ -11,7 +11,7 @@ export type Bounds = Readonly<Partial<Record<'prefix' | 'start' | 'end', KeyId>>
 const strictDecoder = /* @__PURE__ */ new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export function idOf(key: Key): KeyId {
-  const id = hex(encodeKey(key), '');
+  const id = encodeKey(key).toHex();
   if (!id) throw invalid('a key must not be empty');
   return id;
 }
@@ -28,16 +28,16 @@ export function textOrCopy(bytes: Uint8Array): string | Uint8Array {
 }
 
 export function keyWithId(id: KeyId): Key {
-  return textOrCopy(Uint8Array.from(bytesOf(id)));
+  return textOrCopy(Uint8Array.fromHex(id));
 }
 
 /** Returns a key or a value as an item shows it. */
-export const textOf = (data: Key): string => (typeof data === 'string' ? data : base64(data));
+export const textOf = (data: Key): string => (typeof data === 'string' ? data : data.toBase64());
 
 export function boundsOf(range: object): Bounds {
   const given = Object.entries(Object(range)).filter(([, key]) => key !== undefined);
   const bounds = Object.fromEntries(
-    given.map(([name, key]) => [name, hex(encodeKey(key as Key), '')]),
+    given.map(([name, key]) => [name, encodeKey(key as Key).toHex()]),
   );
   const names = Object.keys(bounds);
   const isPrefix = names.length === 1 && names[0] === 'prefix';
@@ -68,12 +68,8 @@ export function downTo({ prefix = '', end = endOfPrefix(prefix) }: Bounds, first
 
 /** Returns the first key after all keys with this prefix, or a zero byte if there is none. */
 function endOfPrefix(prefix: KeyId): KeyId {
-  const bytes = bytesOf(prefix);
+  const bytes = [...Uint8Array.fromHex(prefix)];
   while (bytes.at(-1) === 0xff) bytes.pop();
   const last = bytes.pop();
-  return last === undefined ? '00' : hex(Uint8Array.of(...bytes, last + 1), '');
-}
-
-function bytesOf(id: KeyId): number[] {
-  return Array.from(id.match(/../g) ?? [], (byte) => Number.parseInt(byte, 16));
+  return last === undefined ? '00' : Uint8Array.of(...bytes, last + 1).toHex();
 }

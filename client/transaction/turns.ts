@@ -4,7 +4,6 @@
  * ignores the request for one, the call retries as it would have done anyway.
  */
 
-import { hex } from '../keys/item.ts';
 import { type Calls, defaultConcurrency } from '../transport/calls.ts';
 import { deadline, type Limits } from '../transport/deadline.ts';
 import { pageLocation } from '../transport/failures.ts';
@@ -117,7 +116,7 @@ export class Turns {
   }
 
   private get name(): string {
-    this.id ??= hex(crypto.getRandomValues(new Uint8Array(8)), '');
+    this.id ??= crypto.getRandomValues(new Uint8Array(8)).toHex();
     return `turn=${this.id}`;
   }
 

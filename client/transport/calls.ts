@@ -11,7 +11,6 @@
  */
 
 import { type Failure, invalid, type QuorateError } from '../errors.ts';
-import { hex } from '../keys/item.ts';
 import { turnHintOf } from '../transaction/turn-hint.ts';
 import { backoffMs, childOf, msOf, nowMs, pause, stopwatch } from '../util/time.ts';
 import { StartingWatches } from '../watches/starting-watches.ts';
@@ -406,7 +405,7 @@ export function asWrite(
 ): Pick<ApiRequest, 'kind' | 'headers' | 'hasChosenKey'> {
   if (!once) return { kind: 'write', headers };
   // `crypto.randomUUID` is missing on pages that are served without TLS.
-  const key = once === true ? hex(crypto.getRandomValues(new Uint8Array(16)), '') : once;
+  const key = once === true ? crypto.getRandomValues(new Uint8Array(16)).toHex() : once;
   if (/[^ -~]/.test(key))
     throw invalid(
       '`once` must be printable ASCII, because it is sent in a header; encode or hash your key',

@@ -1,6 +1,6 @@
 /** Turns keys, ranges and read options into the paths and queries of requests. */
 import { invalid } from '../errors.ts';
-import { base64, encodeKey, inQuery, type Key } from '../keys/item.ts';
+import { encodeKey, inQuery, type Key } from '../keys/item.ts';
 import type { Rules } from '../rules.ts';
 import * as rule from '../rules.ts';
 import type { Duration } from '../util/time.ts';
@@ -83,7 +83,11 @@ const plainName = /^[\w~-][\w.~:-]*(\/[\w~-][\w.~:-]*)*$/;
 export function pathOf(key: Key, query: string, route = 'kv'): string {
   if (typeof key === 'string' && plainName.test(key))
     return `/v1/${route}/${key}${query && `?${query}`}`;
-  const name = base64(encodeKey(key)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  const name = encodeKey(key)
+    .toBase64()
+    .replaceAll('+', '-')
+    .replaceAll('/', '_')
+    .replaceAll('=', '');
   return `/v1/${route}?key64=${name}${query && `&${query}`}`;
 }
 

@@ -40,9 +40,9 @@ export async function send(
       ...(ignoresRevision?.() && { ignoresRevision: true }),
     }) as Promise<Response>;
   // When a reused connection breaks, Bun and Deno send the request again and report only the second
-  // result. They cannot do that with a stream. `S3Client` identifies Bun 1.2, which can send one.
-  const { Bun, Deno } = globalThis as { Bun?: { S3Client?: unknown }; Deno?: unknown };
-  const mayResend = !binding && kind !== 'read' && (Deno || Bun?.S3Client);
+  // result. They cannot do that with a stream.
+  const { Bun, Deno } = globalThis as { Bun?: unknown; Deno?: unknown };
+  const mayResend = !binding && kind !== 'read' && (Deno || Bun);
   if (method !== 'POST' && !mayResend) return fetchWith('follow', body);
   const response = await fetchWith(
     'manual',

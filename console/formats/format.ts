@@ -35,9 +35,7 @@ const formats = new WeakMap<Value, Format>();
 export function formatOf(value: Value): Format {
   const { bytes } = value;
   if (!bytes) return { type: 'bytes' };
-  const format = formats.get(value) ?? recognize(value, bytes);
-  formats.set(value, format);
-  return format;
+  return formats.getOrInsertComputed(value, () => recognize(value, bytes));
 }
 
 function recognize({ text, size }: Value, bytes: Uint8Array): Format {

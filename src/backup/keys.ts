@@ -2,7 +2,6 @@
 import { base64Decode } from '@bufbuild/protobuf/wire';
 import { sha256 } from '@noble/hashes/sha2.js';
 import { keyListIn, settings } from '../common/settings/settings.ts';
-import { toHex } from '../common/util/bytes.ts';
 import { StorageError } from './files.ts';
 
 export const keysName = settings.backupKeys.name;
@@ -26,7 +25,7 @@ export function parseKeys(list: string): (Key | typeof noKey)[] {
   return entries.map((entry) => {
     if (entry === noKey) return noKey;
     const bytes = base64Decode(entry) as Key['bytes'];
-    return { id: toHex(sha256(bytes).subarray(0, 8)), bytes };
+    return { id: sha256(bytes).subarray(0, 8).toHex(), bytes };
   });
 }
 

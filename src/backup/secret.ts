@@ -8,7 +8,7 @@
  * The nonce is an HMAC of the content. A part of a backup may be written twice, and both writes must have
  * the same checksum.
  */
-import { bytesEqual, joinBytes, toHex } from '../common/util/bytes.ts';
+import { bytesEqual, joinBytes } from '../common/util/bytes.ts';
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -46,7 +46,7 @@ export class BackupSecret {
   }
 
   get fingerprint(): string {
-    return toHex(this.secretId);
+    return this.secretId.toHex();
   }
 
   /** `owner` is authenticated, so the result cannot be moved into another tenant's backup. */

@@ -1,6 +1,6 @@
 /** One key in Quorate's JSON, Workers KV's bulk JSON or Consul's export. Each may use the others' fields. */
 
-import { base64, sizeOf, withAllDigits } from '../../client/keys/item.ts';
+import { sizeOf, withAllDigits } from '../../client/keys/item.ts';
 import { dateMs } from '../common/runtime/clock.ts';
 import { parsePointInTime } from '../common/util/parse-time.ts';
 import {
@@ -90,8 +90,8 @@ export function decodeField(name: string, text: unknown, encoding: unknown = 'ut
   if (encoding !== 'base64')
     throw new EntryError(`"${name}" has an unknown encoding; use "utf8" or "base64"`);
   try {
-    const binary = atob(text.replaceAll('-', '+').replaceAll('_', '/'));
-    return new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index));
+    // A file may use either alphabet.
+    return Uint8Array.fromBase64(text.replaceAll('-', '+').replaceAll('_', '/'));
   } catch {
     throw new EntryError(`"${name}" is not valid base64`);
   }
@@ -121,7 +121,7 @@ function parseExpiry(fields: Fields): Pick<Entry, 'expiresAtMs' | 'ttlMs'> {
 /** Returns the data as text, or else in base64 and with the name of that encoding. */
 export function encodeField(data: Data): [text: string, encoding?: 'base64'] {
   const text = textOf(data);
-  return text === null ? [base64(data as Uint8Array), 'base64'] : [text];
+  return text === null ? [(data as Uint8Array).toBase64(), 'base64'] : [text];
 }
 
 export function quorateItem(entry: ExportedEntry): Fields {

@@ -1,7 +1,7 @@
 /** Detects a file's format, and validates all of it before anything is imported. */
 
 import { isMetadataKey, metadataBytesMax } from '../../client/adapters/metadata.ts';
-import { base64, sizeOf } from '../../client/keys/item.ts';
+import { sizeOf } from '../../client/keys/item.ts';
 import { maxRequestBytes } from '../common/protocol/limits.ts';
 import { dateMs } from '../common/runtime/clock.ts';
 import { bytesEqual, joinBytes } from '../common/util/bytes.ts';
@@ -56,7 +56,7 @@ export function readKeyFile(bytes: Uint8Array, name: string, options: ReadOption
       const text = textOf(entry.key);
       checkStorable(entry, text, options);
       // No valid text starts with a lone surrogate.
-      const id = text ?? `\udc00${base64(entry.key)}`;
+      const id = text ?? `\udc00${entry.key.toBase64()}`;
       if (keys.has(id))
         throw new EntryError(`${quoted(entry.key)} appears twice; remove one of them`);
       keys.add(id);

@@ -19,7 +19,7 @@ it('libraries that only some commands need are loaded on demand', async () => {
       if (kind === 'import-statement') loaded.add(path);
   const slow = [
     '@grpc/grpc-js',
-    'prom-client',
+    '@prometheus-io/client',
     'ws',
     'yaml',
     'jsonc-parser',

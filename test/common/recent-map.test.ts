@@ -11,3 +11,10 @@ test('RecentMap evicts the least recently set entry, and only when it is full', 
   map.set('c', 4);
   expect([...map.keys()]).toEqual(['a', 'c']);
 });
+
+test('stays bounded when entries are inserted on demand', () => {
+  const map = new RecentMap<string, number>(2);
+  expect([map.getOrInsert('a', 1), map.getOrInsert('a', 2)]).toEqual([1, 1]);
+  for (const key of ['b', 'c']) map.getOrInsertComputed(key, () => 3);
+  expect([...map.keys()]).toEqual(['b', 'c']);
+});

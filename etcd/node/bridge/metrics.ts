@@ -5,7 +5,7 @@ import {
   type ServerInterceptor,
   ServerListenerBuilder,
 } from '@grpc/grpc-js';
-import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Registry } from '@prometheus-io/client';
 import { rpcLabels, rpcs } from '../../../src/common/etcd/rpcs.ts';
 import { GrpcCode, nameOfCode } from '../../../src/common/protocol/errors.ts';
 import { logThrottle } from '../../../src/common/util/log-throttle.ts';
@@ -35,7 +35,7 @@ export class Metrics {
   constructor(countConnections: () => number) {
     const registers = [this.registry];
     const labelNames: Labels[] = ['grpc_service', 'grpc_method', 'grpc_type'];
-    // Incrementing a prom-client counter is too slow to do for every call, so the totals are copied
+    // Incrementing a counter of the library is too slow to do for every call, so the totals are copied
     // at collection time.
     const started = new Counter({
       name: 'grpc_server_started_total',

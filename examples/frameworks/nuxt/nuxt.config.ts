@@ -1,5 +1,5 @@
 export default defineNuxtConfig({
-  compatibilityDate: '2026-11-17',
+  compatibilityDate: '2026-12-01',
   devtools: { enabled: false },
   nitro: { preset: 'cloudflare_module', cloudflare: { deployConfig: false, nodeCompat: true } },
 });

@@ -152,7 +152,7 @@ export async function startService(
   const disk = diskSocket === null ? null : new DiskWatch(dataDirectory, diskSocket, log);
   const serveWorker = async (path: string) => {
     if (path === processMetricsPath) {
-      // Loaded here, because prom-client loads slowly and most commands do not need it.
+      // Loaded here, because the metrics library loads slowly and most commands do not need it.
       const { processMetrics } = await import('./process-metrics.ts');
       const { certificateFiles = {}, currentCertificates, tls, node } = settings;
       const loaded = { client: tls ?? currentCertificates?.() ?? null, peer: node?.tls ?? null };

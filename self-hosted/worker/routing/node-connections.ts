@@ -121,8 +121,7 @@ const peersIn = (env: GroupEnv) => Math.max(1, joinedNodes(nodeList(env) as Node
 const byNode = perIsolate(() => new Map<number, NodeConnections>());
 
 export function connectionsToNode(node: number): NodeConnections {
-  if (!byNode().has(node)) byNode().set(node, new NodeConnections(node));
-  return byNode().get(node) as NodeConnections;
+  return byNode().getOrInsertComputed(node, () => new NodeConnections(node));
 }
 
 /** Returns null unless the slot is on another node. */

@@ -30,8 +30,7 @@ export const groupRouting: Routing<GroupEnv & NodesEnv> = {
     connections.limitedStub(stubOf(to.env, to.tenant, to.slot, hint, true, to.stubs), to, isWatch),
   stubPool(_env, timer) {
     if (!timer?.isShared) return undefined;
-    if (!socketStubs.has(timer)) socketStubs.set(timer, new ReusedStubs(steadyMs));
-    return socketStubs.get(timer);
+    return socketStubs.getOrInsertComputed(timer, () => new ReusedStubs(steadyMs));
   },
   nodes: {
     isCluster: (env) => cluster.nodeList(env) !== null,

@@ -8,7 +8,6 @@
 
 import { dateMs } from '../runtime/clock.ts';
 import { configOf } from '../settings/config.ts';
-import { toHex } from '../util/bytes.ts';
 import { type Attributes, enqueueSpan, type OtlpEnv } from './otlp.ts';
 
 export interface Span {
@@ -102,7 +101,7 @@ function begin(
 }
 
 function randomHex(bytes: number): string {
-  return toHex(crypto.getRandomValues(new Uint8Array(bytes)));
+  return crypto.getRandomValues(new Uint8Array(bytes)).toHex();
 }
 
 /**

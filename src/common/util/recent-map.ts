@@ -14,4 +14,14 @@ export class RecentMap<Key, Value> extends Map<Key, Value> {
     if (this.size > this.sizeMax && oldest !== undefined) this.delete(oldest);
     return this;
   }
+
+  /** The inherited method would insert without evicting. */
+  override getOrInsertComputed(key: Key, compute: (key: Key) => Value): Value {
+    if (!this.has(key)) this.set(key, compute(key));
+    return this.get(key) as Value;
+  }
+
+  override getOrInsert(key: Key, value: Value): Value {
+    return this.getOrInsertComputed(key, () => value);
+  }
 }

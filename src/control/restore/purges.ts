@@ -34,8 +34,9 @@ export function purgesSince(env: ControlEnv, source: RestoreSource): WasPurged {
     const jurisdiction = configuredDestination(env, own) === 'none' ? null : own;
     const destination = configuredDestination(env, jurisdiction);
     if (backupMs === Infinity || destination === 'none') return false;
-    const purges = listed.get(jurisdiction) ?? readPurges(destination.open(), jurisdiction, source);
-    listed.set(jurisdiction, purges);
+    const purges = listed.getOrInsertComputed(jurisdiction, () =>
+      readPurges(destination.open(), jurisdiction, source),
+    );
     const { markers, hasLivingSuccessor, hasOutlived } = await purges;
     const marked = markers.purgesOf(entry.name).filter(
       ({ folder, group, atMs }) =>

@@ -27,8 +27,11 @@ const lookupsByKey = perIsolate(() => new RecentMap<string, Lookups>(1_000));
 
 export async function shareLookup<T>(env: ControlEnv, key: string, lookUp: () => Promise<T>) {
   if (env.routing.hasWorkerLimits(env)) return lookUp();
-  const lookups = lookupsByKey().get(key) ?? { started: 0, startedMs: 0, finished: 0 };
-  lookupsByKey().set(key, lookups);
+  const lookups = lookupsByKey().getOrInsertComputed(key, () => ({
+    started: 0,
+    startedMs: 0,
+    finished: 0,
+  }));
   const earlier = lookups.started;
   for (let pollMs = 2; isInProgress(lookups); pollMs = Math.min(2 * pollMs, pollMsMax)) {
     await sleep(pollMs);

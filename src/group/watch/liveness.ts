@@ -73,12 +73,7 @@ export class GroupView {
   private readonly members = new Map<number, MemberView>();
 
   member(slot: number): MemberView {
-    let member = this.members.get(slot);
-    if (!member) {
-      member = new MemberView(slot);
-      this.members.set(slot, member);
-    }
-    return member;
+    return this.members.getOrInsertComputed(slot, () => new MemberView(slot));
   }
 
   report(member: MemberView, position: MemberPosition | null): void {
@@ -132,7 +127,5 @@ const views = new WeakMap<Group, GroupView>();
 
 export function viewOf(tenant: TenantId): GroupView {
   const group = groupOf(tenant);
-  const view = views.get(group) ?? new GroupView();
-  views.set(group, view);
-  return view;
+  return views.getOrInsertComputed(group, () => new GroupView());
 }

@@ -43,8 +43,7 @@ export function pooledConnection(
   const key = poolKey(options);
   if (key === null) return openOwn();
   const all = pools();
-  const pool = all.get(key) ?? { streams: 0, sockets: new Set() };
-  all.set(key, pool);
+  const pool = all.getOrInsertComputed(key, () => ({ streams: 0, sockets: new Set() }));
   pool.streams += 1;
   const connection =
     pool.streams > unsharedMax ? new SharedConnection(options, listener, pool) : openOwn();

@@ -64,11 +64,7 @@ export class Tokens {
     const changeCount = this.records.changeCountOf(kinds.token);
     if (this.cachedAt !== changeCount || this.cache.size >= cachedMax) this.cache.clear();
     this.cachedAt = changeCount;
-    let known = this.cache.get(id);
-    if (known === undefined) {
-      known = this.read(id);
-      this.cache.set(id, known);
-    }
+    const known = this.cache.getOrInsertComputed(id, () => this.read(id));
     return known && equalBytes(known.hash, hash) ? known : null;
   }
 

@@ -235,12 +235,11 @@ export class Attachments {
   }
 
   private unsavedOf(lease: string): UnsavedChanges {
-    let unsaved = this.unsaved.get(lease);
-    if (!unsaved) {
-      unsaved = { clearedTo: null, added: new Set(), removed: new Set() };
-      this.unsaved.set(lease, unsaved);
-    }
-    return unsaved;
+    return this.unsaved.getOrInsertComputed(lease, () => ({
+      clearedTo: null,
+      added: new Set(),
+      removed: new Set(),
+    }));
   }
 }
 

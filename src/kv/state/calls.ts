@@ -236,7 +236,6 @@ export class Calls {
       cache = { changes, answers: new Map() };
       this.caches.set(kind, cache);
     }
-    if (!cache.answers.has(question)) cache.answers.set(question, read());
-    return cache.answers.get(question) as T;
+    return cache.answers.getOrInsertComputed(question, () => read()) as T;
   }
 }

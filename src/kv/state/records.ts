@@ -294,9 +294,7 @@ export class Records {
   /** False if no record of this kind has a row of its own, which saves a query for each access to a page. */
   private hasRows(kind: Kind): boolean {
     if (!this.isPaged(kind)) return true;
-    const hasRows = this.haveRows.get(kind) ?? this.lastName(kind) !== null;
-    this.haveRows.set(kind, hasRows);
-    return hasRows;
+    return this.haveRows.getOrInsertComputed(kind, () => this.lastName(kind) !== null);
   }
 
   /** Up to `limit` records from the pages. With `index`, they are those of the snapshot that was opened there. */

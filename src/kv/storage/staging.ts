@@ -34,9 +34,7 @@ const tableName = new RegExp(`\\b(${packedTableNames.join('|')})\\b`, 'g');
 const stagedQueries = new Map<string, string>();
 
 function staged(query: string): string {
-  const text = stagedQueries.get(query) ?? query.replace(tableName, stagedName);
-  stagedQueries.set(query, text);
-  return text;
+  return stagedQueries.getOrInsertComputed(query, () => query.replace(tableName, stagedName));
 }
 
 /** Runs the statements of the packed tables on the staging tables. */

@@ -23,7 +23,6 @@ import {
   BirthRecordSchema,
   type Configuration,
 } from '../../common/gen/peer_pb.js';
-import { fromHex } from '../../common/util/bytes.ts';
 import { installable } from '../../kv/snapshot/format.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { allMembers } from '../../raft/configuration.ts';
@@ -273,7 +272,7 @@ export class Restore {
   /** Returns 32 random bytes, which sign users' tokens. */
   private newSecret(): Uint8Array {
     const ids = Array.from({ length: 4 }, () => this.platform.randomId());
-    return fromHex(ids.join(''));
+    return Uint8Array.fromHex(ids.join(''));
   }
 
   private write(work: () => void): void {

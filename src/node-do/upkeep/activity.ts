@@ -88,9 +88,10 @@ export class Activity {
 
   private inherit(minute: number): Minutes {
     const name = memberName(this.platform.tenant, this.platform.slot);
-    const minutes = minutesByMember.get(name) ?? { past: [], current: newMinute(minute) };
-    minutesByMember.set(name, minutes);
-    return minutes;
+    return minutesByMember.getOrInsertComputed(name, () => ({
+      past: [],
+      current: newMinute(minute),
+    }));
   }
 }
 

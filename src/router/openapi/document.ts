@@ -236,8 +236,10 @@ function responsesOf(
   const contents = new Map<string, Map<string, (v.GenericSchema | null)[]>>();
   for (const { responses: declared } of rows)
     for (const [status, content] of Object.entries<Content>(declared)) {
-      const types = contents.get(status) ?? new Map<string, (v.GenericSchema | null)[]>();
-      contents.set(status, types);
+      const types = contents.getOrInsertComputed(
+        status,
+        () => new Map<string, (v.GenericSchema | null)[]>(),
+      );
       for (const [type, schema] of Object.entries(content))
         types.set(type, [...(types.get(type) ?? []), schema]);
     }

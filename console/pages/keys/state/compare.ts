@@ -71,8 +71,7 @@ export function changedKeys(
   for (const { revision, events } of entries) {
     if (revision <= at || (to !== null && revision > to)) continue;
     for (const { name, isPut, isNew } of events) {
-      const existed = existedBefore.get(name) ?? !isNew;
-      existedBefore.set(name, existed);
+      const existed = existedBefore.getOrInsertComputed(name, () => !isNew);
       if (isPut) marks.set(name, { mark: existed ? 'changed' : 'created', last: revision });
       else if (existed) marks.set(name, { mark: 'deleted', last: revision });
       else marks.delete(name);

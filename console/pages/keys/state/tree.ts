@@ -154,11 +154,11 @@ export class Tree {
       if (folder !== from) folder.count = (folder.count ?? 0) + 1;
       const path = this.subfolderPath(folder, item.name);
       if (path === null) break;
-      let inner = folder.folders.get(path);
-      if (!inner) {
-        inner = { ...newFolder(path, 0), loaded: 'all', revision };
-        folder.folders.set(path, inner);
-      }
+      const inner = folder.folders.getOrInsertComputed(path, () => ({
+        ...newFolder(path, 0),
+        loaded: 'all',
+        revision,
+      }));
       folder = inner;
     }
     folder.keys.set(item.name, item);

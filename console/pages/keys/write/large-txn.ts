@@ -4,7 +4,6 @@
  * read. A put that keeps a key's lease fails the whole transaction if the key was deleted. So
  * either everything is written, or nothing.
  */
-import { base64 } from '../../../../client/keys/item.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import { baseOf, call, isRetryable, type RequestError } from '../../../core/service.ts';
 import { leaseAfter, type Mutation, sortByKey } from './steps.ts';
@@ -32,7 +31,7 @@ export async function writeLarge(
   const body = {
     compare: groups.map((group) => ({
       key: keyIn(group[0]),
-      range_end: base64(Uint8Array.of(...nameToBytes(group.at(-1)?.name ?? ''), 0)),
+      range_end: Uint8Array.of(...nameToBytes(group.at(-1)?.name ?? ''), 0).toBase64(),
       target: 'MOD',
       result: 'LESS',
       mod_revision: String(seenAt + 1),
@@ -52,7 +51,8 @@ export async function writeLarge(
   }
 }
 
-const keyIn = (mutation: Mutation | undefined): string => base64(nameToBytes(mutation?.name ?? ''));
+const keyIn = (mutation: Mutation | undefined): string =>
+  nameToBytes(mutation?.name ?? '').toBase64();
 
 function operation(mutation: Mutation): object {
   const { before, after } = mutation;
@@ -60,5 +60,5 @@ function operation(mutation: Mutation): object {
   if (!after) return { request_delete_range: { key } };
   const lease = leaseAfter(mutation);
   const kept = lease === before?.lease ? { ignore_lease: true } : lease ? { lease } : {};
-  return { request_put: { key, value: base64(after), ...kept } };
+  return { request_put: { key, value: after.toBase64(), ...kept } };
 }

@@ -123,8 +123,10 @@ export function keepAliveHandler(
   const leaders = new Map<string, { readonly watch: LeaderWatch; streams: number }>();
   const watchLeader = (context: CallContext, end: (why: CallFailed) => void) => {
     const { certifiedUser } = context;
-    const leader = leaders.get(certifiedUser) ?? { watch: new LeaderWatch(upstream), streams: 0 };
-    leaders.set(certifiedUser, leader);
+    const leader = leaders.getOrInsertComputed(certifiedUser, () => ({
+      watch: new LeaderWatch(upstream),
+      streams: 0,
+    }));
     leader.streams += 1;
     let remove: (() => void) | null = leader.watch.add(context, end);
     return () => {

@@ -189,8 +189,7 @@ class Gate {
   }
 
   private laneTo(node: number): Lane {
-    if (!this.lanes.has(node)) this.lanes.set(node, new Lane(node, this.isSwamped));
-    return this.lanes.get(node) as Lane;
+    return this.lanes.getOrInsertComputed(node, () => new Lane(node, this.isSwamped));
   }
 
   private hasRoom(flow: Flow, { seats, limit, usualLimit, lateAtMs, loadedAtMs }: Lane): boolean {

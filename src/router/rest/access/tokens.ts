@@ -12,7 +12,6 @@ import {
   TenantChangedSchema,
   TokenScope,
 } from '../../../common/gen/tenant_pb.js';
-import { toHex } from '../../../common/util/bytes.ts';
 import { agreedTime } from '../../../control/agreed-time.ts';
 import { prepareTenantChange, prepareTenantQuery } from '../../../group/prepare.ts';
 import { hashOfToken, signToken } from '../../auth/token-format.ts';
@@ -104,7 +103,7 @@ export async function issueToken(
   // A new token removes those that have expired by its time.
   const now = await agreedTime(call);
   const expires = Math.floor(now / 1_000) + ttl;
-  const id = toHex(crypto.getRandomValues(new Uint8Array(8)));
+  const id = crypto.getRandomValues(new Uint8Array(8)).toHex();
   const secret = crypto.getRandomValues(new Uint8Array(16));
   const text = await signToken(
     kind,

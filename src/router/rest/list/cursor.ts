@@ -18,7 +18,6 @@ import { base64Encode } from '@bufbuild/protobuf/wire';
 import { equalBytes } from '../../../common/auth/constant-time.ts';
 import type { KeyValue } from '../../../common/gen/mvcc_pb.js';
 import { RangeRequestSchema, RangeResponseSchema } from '../../../common/gen/rpc_pb.js';
-import { fromHex, toHex } from '../../../common/util/bytes.ts';
 import { prepareRange } from '../../../group/prepare.ts';
 import { utf8Text } from '../../http/query.ts';
 import { type Call, sendRequest } from '../../routing/call.ts';
@@ -72,13 +71,13 @@ export async function encodeCursor(
   { kind, revision, count, order, key }: Cursor,
   last: KeyValue,
 ): Promise<string> {
-  const position = key.length <= keyBytesMax ? toHex(key) : await fingerprintOf(last);
+  const position = key.length <= keyBytesMax ? key.toHex() : await fingerprintOf(last);
   const mark = order ? orderMarks[order] : '';
   return base64Encode(encoder.encode(`${kind}.${revision}.${mark}${count}.${position}`), 'url');
 }
 
 async function fingerprintOf({ key, modRevision }: KeyValue): Promise<string> {
-  return `${toHex(key.subarray(0, keyBytesMax))}.${modRevision}.${toHex(await hashOf(key))}`;
+  return `${key.subarray(0, keyBytesMax).toHex()}.${modRevision}.${(await hashOf(key)).toHex()}`;
 }
 
 /** The `cursor` query parameter of a list. */
@@ -94,14 +93,14 @@ function readCursor(bytes: Uint8Array): ParsedCursor {
   if (kind === undefined || revision === undefined || key === undefined) {
     throw new Refusal('bad-request', 'invalid cursor; pass next_cursor from the previous page');
   }
-  const beginning = fromHex(key);
+  const beginning = Uint8Array.fromHex(key);
   return {
     kind: kind as CursorKind,
     revision: Number(revision),
     count: Number(count),
     order: (['asc', 'desc'] as const).find((order) => orderMarks[order] === mark),
     position: hash
-      ? { beginning, modRevision: Number(modRevision), hash: fromHex(hash) }
+      ? { beginning, modRevision: Number(modRevision), hash: Uint8Array.fromHex(hash) }
       : beginning,
   };
 }
