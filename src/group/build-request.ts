@@ -4,10 +4,10 @@ import {
   sharedReplyBytesMax,
   smallResponseBytes,
 } from '../common/protocol/encoding/response-size.ts';
-import type { ClientRequest } from './call.ts';
 import { remainingMs } from './deadline.ts';
 import type { KeepAlive } from './env.ts';
 import { unresponsiveAfterMs } from './group.ts';
+import type { ClientRequest } from './member-call.ts';
 import { mayWait } from './nearby-reads.ts';
 import type { Sendable } from './prepare.ts';
 import type { GroupRequest } from './result.ts';

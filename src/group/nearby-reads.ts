@@ -7,12 +7,13 @@
 import { smallResponseBytes } from '../common/protocol/encoding/response-size.ts';
 import type { TenantId } from '../common/protocol/member.ts';
 import { steadyMs } from '../common/runtime/clock.ts';
-import { callMember, hasFreshnessBound, type MemberResult } from './call.ts';
+import { callMember } from './call.ts';
 import { counters } from './counters.ts';
 import { remainingMs } from './deadline.ts';
 import type { GroupEnv } from './env.ts';
 import { type Group, groupOf, unresponsiveAfterMs } from './group.ts';
 import { layoutOf, learnFromReply, nearMember } from './layout.ts';
+import { hasFreshnessBound, type MemberResult } from './member-call.ts';
 import { avoidMember, nearestMember, type Via } from './nearest.ts';
 import { tooManyCalls } from './platform-errors.ts';
 import type { MemberOp } from './prepare.ts';

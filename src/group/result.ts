@@ -2,9 +2,9 @@
 
 import type { Failure, Server } from '../common/gen/member_pb.js';
 import { type EtcdErrorName, etcdErrors, isEtcdErrorName } from '../common/protocol/errors.ts';
-import type { MemberCall, MemberResult } from './call.ts';
 import type { Deadline } from './deadline.ts';
 import type { LeaderHint } from './group.ts';
+import type { MemberCall, MemberResult } from './member-call.ts';
 import type { Via } from './nearest.ts';
 import type { RequestTimer } from './request-timer.ts';
 import type { Refusal } from './routing.ts';

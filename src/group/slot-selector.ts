@@ -9,9 +9,9 @@
 
 import { Redirect_Reason } from '../common/gen/member_pb.js';
 import { foundingSlots } from '../common/protocol/limits.ts';
-import type { MemberResult } from './call.ts';
 import { groupSize, topologyOf } from './env.ts';
 import { type Group, isUnresponsive, type LeaderHint, moveToEnd } from './group.ts';
+import type { MemberResult } from './member-call.ts';
 import type { GroupRequest } from './result.ts';
 
 /** How many slots are remembered for one group. */

@@ -72,12 +72,11 @@ it.each([
     'etcd/worker/format.ts',
   ],
   ['problemOfCheck', /`\[-\]\$\{name\} failed: \$\{reason\}/, 'router/health.ts'],
-  ['setupAdvice', /returned an invalid reply/, 'group/call.ts'],
+  ['setupAdvice', /returned an invalid reply/, 'group/call-encoding.ts'],
   ['obstacleOf', /`jurisdiction: .*`regions: /s, 'control/tenants/change.ts'],
   ['obstacleOf', /`regions: .*`jurisdiction: .*'jurisdiction: /s, 'control/tenants/create.ts'],
   ['obstacleOf', /`replicas: .*`local_reads: /s, 'common/settings/tenant-settings.ts'],
   ['obstacleOf', /'replicas: /, 'control/tenants/errors.ts'],
-  ['failsToStart', /returned status \$\{status\}/, 'common/protocol/encoding/short-messages.ts'],
   ['wasReopened', /detail: JSON\.stringify\(detail\)/, 'kv/commands/audit.ts'],
   [
     'growsRegistry',

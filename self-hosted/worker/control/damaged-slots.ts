@@ -11,14 +11,12 @@ import type { GroupView } from '../../../src/control/membership.ts';
 import { parseRow } from '../../../src/control/parse-row.ts';
 import { isDamaged, isWiped } from '../../../src/control/placement.ts';
 import { type ControlContext, commit, readRow } from '../../../src/control/registry.ts';
-import { type GroupStatus, memberStatus, type Unreachable } from '../../../src/group/status.ts';
+import { failsToStart, type GroupStatus, memberStatus } from '../../../src/group/status.ts';
 import { nodeOf, spareSlotsAt, suffixOf } from '../../common/node-list.ts';
 
 function slotsOnNodeOf(env: ControlEnv, id: TenantId, slot: number): number[] {
   return [...new Set([slot, ...spareSlotsAt(nodeOf(env, id, slot) ?? 0)])];
 }
-
-const failsToStart = ({ error }: Unreachable) => /internal error|returned status 500/.test(error);
 
 /** With this many unreachable slots, the node itself is probably down. */
 const unreachableMax = 2;
@@ -43,7 +41,7 @@ async function slotOnSameNode(
     if (!('error' in report) || report.damage) continue;
     // Without the founding slots, a group is found only through each node's first slot
     // (`furtherSlots`), so a new member waits for that slot if it is merely slow.
-    if (candidate === slot && !lost.includes(slot) && !failsToStart(report)) return null;
+    if (candidate === slot && !lost.includes(slot) && !report[failsToStart]) return null;
     unreachable += 1;
     if (unreachable === unreachableMax) return null;
   }
@@ -60,7 +58,7 @@ export async function unstartableSlots(
   { members }: GroupStatus,
 ): Promise<number[]> {
   const failing = members
-    .filter((member) => 'error' in member && failsToStart(member))
+    .filter((member) => 'error' in member && member[failsToStart])
     .map(({ place }) => place);
   const spares = await Promise.all(failing.map((slot) => slotOnSameNode(env, id, slot, [])));
   return failing.filter((slot, at) => spares[at] !== null && spares[at] !== slot);

@@ -3,7 +3,7 @@
  * The response headers report what was done (call.ts). An option may be set in the query or in a
  * header. If both are set, they must agree.
  */
-import type { ReadFreshness } from '../../group/call.ts';
+import type { ReadFreshness } from '../../group/member-call.ts';
 import { type Via, vias } from '../../group/nearest.ts';
 import { choice, duration, type QueryOf, revision } from './params.ts';
 import { Refusal } from './problems.ts';

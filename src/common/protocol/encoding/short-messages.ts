@@ -53,6 +53,9 @@ export async function postMessage(
   throw isUnknownPath ? new UnknownPath(error.message) : error;
 }
 
+/** The call has ended with an exception on the member's node, which reports that with status 500. */
+export class MemberThrew extends Error {}
+
 /** Also disposes of the body, because an unread response keeps the member's object in memory. */
 export async function statusError({ status, headers, body }: Response): Promise<Error> {
   const message = `the member returned status ${status}`;
@@ -60,7 +63,7 @@ export async function statusError({ status, headers, body }: Response): Promise<
   if (status === 503 && headers.get('content-type') === 'text/plain;charset=UTF-8')
     return new Error(`${message}: ${(await new Response(body).text()).slice(0, 200)}`);
   await body?.cancel();
-  return new Error(message);
+  return status === 500 ? new MemberThrew(message) : new Error(message);
 }
 
 /** Reads the message from a request to a member, or from its response. */
