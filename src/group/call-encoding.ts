@@ -30,7 +30,7 @@ export function encodeCall(attempt: RoutedCall, timeoutMs: number): Uint8Array<A
   const { op } = attempt;
   const leftMs = Math.max(1, Math.floor(timeoutMs - replyMarginMs(timeoutMs)));
   const rest = cachedCommonFields(attempt);
-  const routerTimeMs = attempt.mayUseLease ? Math.ceil(dateMs()) : 0;
+  const routerTimeMs = attempt.mayUseReadLease ? Math.ceil(dateMs()) : 0;
   if (op.case === 'command' || op.case === 'range') {
     const encoded = op.case === 'range' ? encodeRange(op.value) : op.value;
     return joinRequest({ kind: op.case, op: encoded, timeoutMs: leftMs, routerTimeMs, rest });
@@ -80,7 +80,7 @@ function isReadHere({ readHere, op }: RoutedCall): boolean {
 }
 
 const ignoresRevision = (call: RoutedCall) =>
-  Boolean(call.mayUseLease && call.options?.ignoresRevision);
+  Boolean(call.mayUseReadLease && call.options?.ignoresRevision);
 
 function encodeCommonFields(attempt: RoutedCall): Uint8Array {
   const request = create(MemberRequestSchema);

@@ -80,7 +80,7 @@ export interface RoutedCall extends MemberCall {
   /** This member serves a linearizable read itself, whoever leads. */
   readonly readHere?: boolean;
   /** The member may serve the read under its read lease. The request then carries the router's time. */
-  readonly mayUseLease?: boolean;
+  readonly mayUseReadLease?: boolean;
   /** The term whose leader is suspected, or null if there is no suspicion. */
   readonly suspectTerm?: bigint | null;
   /** The span that the call belongs to (src/common/tracing/spans.ts). */

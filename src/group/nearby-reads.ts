@@ -94,7 +94,7 @@ export async function sendToMember(
     timeoutMs,
     // A client that names a member gets that member's state, even if it is still joining.
     readHere: kind === 'read' || typeof via !== 'number',
-    mayUseLease: kind === 'read' && layout.hasLocalReads,
+    mayUseReadLease: kind === 'read' && layout.hasLocalReads,
   });
   const membersMs = steadyMs() - startedMs;
   if (!isFinalReply(reply)) {

@@ -65,9 +65,9 @@ describe('proposals', () => {
     const heavy = (versions: number) => ({ ...proposal(), versions });
     const queue = [3_000, 2_000, 1, 100_000].map(heavy);
     for (const item of queue) proposals.enqueue(item);
-    expect(proposals.takeBatch()).toEqual(queue.slice(0, 2));
-    expect(proposals.takeBatch()).toEqual(queue.slice(2, 3));
-    expect(proposals.takeBatch()).toEqual(queue.slice(3));
+    expect(proposals.takeForFlush()).toEqual(queue.slice(0, 2));
+    expect(proposals.takeForFlush()).toEqual(queue.slice(2, 3));
+    expect(proposals.takeForFlush()).toEqual(queue.slice(3));
   });
 
   it('rewrite no more stored values than one entry may, even if those were just put', () => {
@@ -80,7 +80,7 @@ describe('proposals', () => {
     expect(proposals.enqueue(proposal(MiB))).toBe(true);
     expect(proposals.enqueue(keeping(60, 60))).toBe(false);
     expect(proposals.enqueue(keeping(1, 1))).toBe(true);
-    proposals.track(1, 1, proposals.takeBatch(), 0);
+    proposals.track(1, 1, proposals.takeForFlush(), 0);
     expect(proposals.enqueue(keeping(60, 60 * MiB))).toBe(false);
     proposals.failQueue();
     expect(proposals.enqueue(keeping(60, 60 * MiB))).toBe(true);
@@ -90,17 +90,17 @@ describe('proposals', () => {
     const proposals = new Proposals();
     const [first, second] = [proposal(400_000), proposal(400_000)];
     for (const item of [first, second]) proposals.enqueue(item);
-    const batch = proposals.takeBatch();
+    const batch = proposals.takeForFlush();
     expect(batch).toEqual([first]);
     proposals.putBack(batch, 1);
-    expect(proposals.takeBatch()).toEqual([first]);
+    expect(proposals.takeForFlush()).toEqual([first]);
   });
 
   it('that the core had no room for are not offered again before something is committed', () => {
     const proposals = new Proposals();
     const item = proposal();
     proposals.enqueue(item);
-    proposals.putBack(proposals.takeBatch(), 2);
+    proposals.putBack(proposals.takeForFlush(), 2);
     const longAfter = item.queuedAt + 60_000;
     expect(proposals.flushAt(2, longAfter)).toBe(null);
     expect(proposals.flushAt(1, longAfter)).not.toBe(null);
@@ -162,7 +162,7 @@ describe('reads', () => {
 
   it('that are confirmed wait until their index is applied', () => {
     const { reads, outcomes } = queueWithOneRead();
-    reads.confirm(reads.takeBatch(0, 0), 5, 1);
+    reads.confirm(reads.takeForFlush(0, 0), 5, 1);
     reads.settleUpTo(4);
     expect(outcomes).toEqual([]);
     reads.settleUpTo(5);
@@ -175,7 +175,7 @@ describe('reads', () => {
     for (let n = 0; n < 100; n += 1) {
       const read = { queuedAt: n, settle: () => {} };
       reads.enqueue(read);
-      reads.confirm(reads.takeBatch(n, n), 5, n);
+      reads.confirm(reads.takeForFlush(n, n), 5, n);
       // The read's index is never applied here, and its client times out.
       reads.settleUpTo(4);
       expect(waiting()).toBe(1);
@@ -187,11 +187,11 @@ describe('reads', () => {
 
   it('are settled exactly once, whatever happens to them', () => {
     const { reads, outcomes, enqueue } = queueWithOneRead();
-    reads.drop(reads.takeBatch(0, 0));
+    reads.drop(reads.takeForFlush(0, 0));
     enqueue();
     reads.failQueue();
     enqueue();
-    reads.confirm(reads.takeBatch(0, 0), 5, 1);
+    reads.confirm(reads.takeForFlush(0, 0), 5, 1);
     enqueue();
     reads.abandon();
     expect(outcomes).toEqual(Array(4).fill('notLeader'));

@@ -66,8 +66,8 @@ export function limited<T extends object>(
   });
 }
 
-/** Runs `work`, which makes one call, when it is that call's turn. So its timeout excludes the time in the queue. */
-export function inTurn<Env extends SubrequestEnv, T>(
+/** Runs `work`, which makes one call, once the limit on subrequests allows it. So its timeout excludes the time in the queue. */
+export function asSubrequest<Env extends SubrequestEnv, T>(
   env: Env,
   target: Target,
   work: (env: Env) => Promise<T>,

@@ -13,7 +13,7 @@ interface LeaseHolder extends Pick<LocalMember, 'core' | 'canServe' | 'isStopped
 }
 
 /**
- * While a leader waits for holders, its clock catches up after each timer, and `useLease` fails meanwhile. This
+ * While a leader waits for holders, its clock catches up after each timer, and `useReadLease` fails meanwhile. This
  * resolves when that is over, which is sooner than a round to the quorum. Otherwise it returns null: a due timer
  * is rare then, and may have stopped for good.
  */
@@ -43,7 +43,7 @@ export class LocalReads {
    * `routerTimeMs` is the router's clock when it sent the read, or 0 if the request does not have it.
    * With `only`, the result holds for those keys alone, and the revision may be outdated (consensus rule 24).
    */
-  useLease(routerTimeMs: number, only: Needs | null): boolean {
+  useReadLease(routerTimeMs: number, only: Needs | null): boolean {
     const { member } = this;
     const { core } = member;
     if (routerTimeMs === 0) return false;

@@ -143,10 +143,10 @@ export class Proposals {
   }
 
   /**
-   * Takes the next batch off the queue: at least one command, at most what one entry may hold and
+   * Takes the commands for the next entry: at least one command, at most what one entry may hold and
    * do.
    */
-  takeBatch(): Proposal[] {
+  takeForFlush(): Proposal[] {
     let bytes = 0;
     let versionsRead = 0;
     let count = 0;

@@ -69,9 +69,9 @@ export class ReadQueue {
   }
 
   /**
-   * Takes the whole queue as one batch. Returns the ID with which the core requests its read index.
+   * Takes the whole queue. Returns the ID with which the core requests its read index.
    */
-  takeBatch(now: number, runtimeTime: number): number {
+  takeForFlush(now: number, runtimeTime: number): number {
     const batch = this.nextBatch;
     this.nextBatch += 1;
     this.pacing.onFlushed(this.queue.length);

@@ -32,7 +32,7 @@ export class Outbox {
   }
 
   /** Messages that `enqueue` adds may wait for later turns. */
-  inTurn(enqueue: () => void): void {
+  asSubrequest(enqueue: () => void): void {
     this.flush(sliceWatches);
     this.room = atOnceMax;
     enqueue();

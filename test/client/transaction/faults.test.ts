@@ -283,7 +283,7 @@ virtual(
       });
       expect(error.message).toMatch(/busy kept changing.*increment.*lock/);
     }
-    const inTurn = (writer: Client) => writer.withLock('locks/turn', (lock) => add(lock));
-    expect(await whileBusy(() => inTurn(db), inTurn(distant))).toBeGreaterThan(1);
+    const asSubrequest = (writer: Client) => writer.withLock('locks/turn', (lock) => add(lock));
+    expect(await whileBusy(() => asSubrequest(db), asSubrequest(distant))).toBeGreaterThan(1);
   },
 );

@@ -38,10 +38,12 @@ RestartBarrier.prototype.stopWaiting = function (this: RestartBarrier): void {
   giveUp.call(this);
 };
 
-const { useLease } = LocalReads.prototype;
+const { useReadLease } = LocalReads.prototype;
 
-LocalReads.prototype.useLease = function (this: LocalReads, routerTimeMs, only): boolean {
-  return useLease.call(this, routerTimeMs, only) && (observer?.usesLease(only !== null) ?? true);
+LocalReads.prototype.useReadLease = function (this: LocalReads, routerTimeMs, only): boolean {
+  return (
+    useReadLease.call(this, routerTimeMs, only) && (observer?.usesLease(only !== null) ?? true)
+  );
 };
 
 RaftCore.prototype.take = function (this: RaftCore, ...args): Effects {

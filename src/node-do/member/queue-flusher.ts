@@ -1,6 +1,6 @@
 /**
- * Connects the queues of commands and reads to the core. Each queue is flushed as a batch when
- * pacing allows it (queues/pacing.ts), and its requests are settled when the core has the batch's
+ * Connects the queues of commands and reads to the core. Each queue is flushed when
+ * pacing allows it (queues/pacing.ts), and its requests are settled when the core has the flush's
  * outcome. An entry carries a time only if a majority agrees with the leader's clock (consensus rule 21).
  */
 import { encodeBatch, withTime } from '../../kv/common/batch.ts';
@@ -21,7 +21,7 @@ interface Member {
   readonly rules: number;
 }
 
-export class BatchFlusher implements Component {
+export class QueueFlusher implements Component {
   private readonly member: Member;
   private readonly platform: Clock;
   private readonly proposals: Proposals;
@@ -78,7 +78,7 @@ export class BatchFlusher implements Component {
     if (verdict === 'disputed')
       this.proposals.refuseUndated((data) => keys.dependsOnDeadline(data), keys.clockCheck.error);
     if (verdict === 'unchecked' || !this.proposals.isWaiting) return false;
-    const batch = this.proposals.takeBatch();
+    const batch = this.proposals.takeForFlush();
     const commands = batch.map(({ command }) => command);
     const origin = {
       timeMs: verdict === 'agreed' ? timeMs : 0,
@@ -95,7 +95,7 @@ export class BatchFlusher implements Component {
     if (at === null || now < at) return false;
     // The wall clock is read first. If it ticked after the steady one was read, it would seem to have been set back since.
     const runtimeTime = this.platform.runtimeTime();
-    const batch = this.reads.takeBatch(this.platform.now(), runtimeTime);
+    const batch = this.reads.takeForFlush(this.platform.now(), runtimeTime);
     if (!this.member.core.readIndex(batch, now)) this.reads.drop(batch);
     return true;
   }
