@@ -173,7 +173,12 @@ it.each([
   // The successor's ID is cached from here on, so the attempt needs no bindings.
   await site.must('GET', '/t/acme/v1/status');
   const refusal = new Response(null, { status: 404 });
-  const retried = attempt.retryAtSuccessor(restCalls, {} as never, refusal, () => new Response());
+  const retried = attempt.retryAtSuccessor(
+    restCalls,
+    { routing } as never,
+    refusal,
+    () => new Response(),
+  );
   expect((await site.world.settle(retried)).status).toBe(given.status);
 });
 

@@ -231,7 +231,11 @@ describe('the first calls of a Worker with', () => {
 
 it.each([
   ['no main', changed(/^main.*/m), /entry-point/],
-  ['a misspelled flag', changed('enable_request_signal', 'request_signal'), /request_signal/],
+  [
+    'a misspelled flag',
+    changed('global_fetch_strictly_public', 'strictly_public'),
+    /strictly_public/,
+  ],
   ['no class_name', changed(/^class_name.*/m), /class_name/],
   ['a misspelled class_name', changed('"RaftNode"', '"Raftnode"'), /not exported.*Raftnode/],
   ['no export', changed('worker.ts', 'no-class.js'), /not exported.*RaftNode/],
