@@ -47,3 +47,13 @@ export const blobOf = cached((bytes) => Uint8Array.from(times(bytes, () => pick(
 export function check(isRight: unknown): void {
   if (!isRight) throw new Error('the result is wrong');
 }
+
+/** A store has this many lots for each user. */
+export const lotsPerKey = 10;
+
+export function lotOf(n: number) {
+  const expires = new Date(18e11 + ((n * 7_919) % 1_000) * 864e5).toJSON().slice(0, 10);
+  return { sku: `s${n % 20}`, expires, qty: 1_000 + ((n * 37) % 90), note: recordOf(n).note };
+}
+
+export type Lot = ReturnType<typeof lotOf>;

@@ -1,7 +1,7 @@
 /** What the two Workers have in common. The path is /JOB/KEYS, and each number of keys has its own store. */
 
 /** These jobs only prepare others. */
-type Preparation = 'seed' | 'fillOld' | 'fillFeed' | 'putBlob';
+type Preparation = 'seed' | 'fillOld' | 'fillFeed' | 'putBlob' | 'fillLots';
 
 export type Job =
   | Preparation
@@ -9,6 +9,7 @@ export type Job =
   | ('put' | 'putPlain' | 'putTtl' | 'putLarge' | 'putAll' | 'deletePrefix')
   | ('increment' | 'update' | 'transaction' | 'procedure' | 'schedule')
   | ('withLock' | 'rememberMiss' | 'rememberHit')
+  | ('listPage' | 'select' | 'aggregate' | 'build' | 'reserve')
   | ('watch' | 'changes' | 'live' | 'create');
 
 /** `keys` is the number of users in the store. A job's other sizes are multiples of it. */

@@ -7,6 +7,9 @@ import {
   documentOf,
   freshId,
   idOf,
+  type Lot,
+  lotOf,
+  lotsPerKey,
   pick,
   textOf,
   times,
@@ -27,6 +30,8 @@ export class Plain extends DurableObject {
     super(ctx, env);
     this.sql.exec(`CREATE TABLE IF NOT EXISTS kv (key PRIMARY KEY, value, expires) WITHOUT ROWID;
       CREATE TABLE IF NOT EXISTS log (revision INTEGER PRIMARY KEY, time, key, value);
+      CREATE TABLE IF NOT EXISTS lots (key PRIMARY KEY, sku, expires, qty INTEGER, value) WITHOUT ROWID;
+      CREATE INDEX IF NOT EXISTS oldest ON lots (sku, expires);
       CREATE TABLE IF NOT EXISTS due (key)`);
   }
 
@@ -111,6 +116,18 @@ export class Plain extends DurableObject {
     if (this.get(lock) === token) this.delete(lock);
   }
 
+  fillLots(count: number): void {
+    for (let n = 0; n < count; n += 1) {
+      const lot = lotOf(n);
+      const row = [idOf(n), lot.sku, lot.expires, lot.qty, JSON.stringify(lot)];
+      this.sql.exec('INSERT INTO lots VALUES (?, ?, ?, ?, ?)', ...row);
+    }
+  }
+
+  run(statement: string): Row[] {
+    return this.sql.exec<Row>(statement).toArray();
+  }
+
   fillFeed(count: number): void {
     const query = 'INSERT INTO log VALUES (NULL, ?, ?, ?)';
     for (let n = 0; n < count; n += 1)
@@ -179,8 +196,26 @@ async function followUsers(db: Store, limit: number): Promise<void> {
   socket.close();
 }
 
+async function readLots(store: Store, clauses: string): Promise<void> {
+  const rows = await store.run(`SELECT key, value FROM lots ${clauses} LIMIT 50`);
+  check(rows.filter(({ value }) => (JSON.parse(value) as Lot).sku).length === 50);
+}
+
 const jobs: Jobs<Store, Env> = {
   seed: (db, keys) => db.fill('users/', keys),
+  fillLots: (store, keys) => store.fillLots(lotsPerKey * keys),
+  listPage: (store) => readLots(store, 'ORDER BY key'),
+  select: (store) => readLots(store, "WHERE sku = 's7' ORDER BY expires, key"),
+  async aggregate(store) {
+    const sums = await store.run('SELECT sku, sum(qty) FROM lots WHERE qty > 10 GROUP BY sku');
+    check(sums.length === 20);
+  },
+  build: (store) => store.run('CREATE INDEX fresh ON lots (sku, expires, qty); DROP INDEX fresh'),
+  reserve(store) {
+    const oldest = "SELECT key FROM lots WHERE sku = 's3' ORDER BY expires, key LIMIT 1";
+    const update = `UPDATE lots SET qty = qty - 1 WHERE key = (${oldest})`;
+    return Promise.all(times(30, () => store.run(update)));
+  },
   fillOld: (db, keys) => db.fill('old/', keys),
   fillFeed: (db, keys) => db.fillFeed(keys / 5),
   putBlob: (db, keys) => db.put('blob', blobOf(100 * keys)),

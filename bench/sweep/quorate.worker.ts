@@ -1,5 +1,5 @@
 /** Each feature as the manual teaches it. */
-import { type Client, procedure, type Transaction } from 'quorate/client';
+import { type Client, procedure, type Transaction, table } from 'quorate/client';
 import { connectAdmin } from 'quorate/client/admin';
 import { openStore, openTenant, withProcedures } from 'quorate/worker';
 import {
@@ -9,6 +9,9 @@ import {
   documentOf,
   freshId,
   idOf,
+  type Lot,
+  lotOf,
+  lotsPerKey,
   pick,
   recordOf,
   textOf,
@@ -37,18 +40,28 @@ const paymentOf = (keys: number) => ({ id: freshId(), user: anyUser(keys) });
 
 const remind = procedure('remind', (tx, key: string) => void tx.put(key, 'sent'));
 
-export class RaftNode extends withProcedures(payAtLeader, remind) {}
+const columns = { sku: 'string', expires: 'string', qty: 'number' } as const;
+const lots = table('lots/', { columns, indexes: [['sku', 'expires']] });
+const oldestOf = (sku: string, limit: number) =>
+  ({ where: { sku }, orderBy: { expires: 'asc' }, limit }) as const;
+
+const reserve = procedure('reserve', async (tx) => {
+  for (const item of (await tx.select(lots, oldestOf('s3', 1))).items)
+    tx.put(item.key, { ...item.json<Lot>(), qty: item.json<Lot>().qty - 1 });
+});
+
+export class RaftNode extends withProcedures(payAtLeader, remind, reserve) {}
 
 const createTenant = (env: object, name: string) =>
   connectAdmin(openStore(env)).tenants.create(name);
 
 const keysPerTxn = 125;
 
-async function fill(db: Client, prefix: string, count: number): Promise<void> {
+async function fill(db: Client, prefix: string, count: number, valueOfKey = textOf): Promise<void> {
   for (let from = 0; from < count; from += keysPerTxn) {
     const then = times(
       Math.min(keysPerTxn, count - from),
-      (n) => ({ type: 'put', key: prefix + idOf(from + n), value: textOf(from + n) }) as const,
+      (n) => ({ type: 'put', key: prefix + idOf(from + n), value: valueOfKey(from + n) }) as const,
     );
     await db.txn({ then });
   }
@@ -91,6 +104,10 @@ const jobs: Jobs<Client, object> = {
   async fillFeed(db, keys) {
     feedStarts.set(keys, (await db.put('start', '')).revision + 1);
     await Promise.all(times(keys / 5, (n) => db.put(`feed/${idOf(n)}`, recordOf(n))));
+  },
+  async fillLots(db, keys) {
+    await fill(db, 'lots/', lotsPerKey * keys, (n) => JSON.stringify(lotOf(n)));
+    await db.select(lots, { limit: 1 });
   },
   putBlob: (db, keys) => db.put('blob', blobOf(100 * keys)),
 
@@ -136,6 +153,28 @@ const jobs: Jobs<Client, object> = {
     db.withLock(`locks/${idOf(pick(keys))}`, (lock) => lock.put('report', recordOf(1))),
   rememberMiss: (db) => db.remember(`memo/${freshId()}`, () => recordOf(1), { ttl: '1h' }),
   rememberHit: (db) => db.remember('memo/hit', () => recordOf(1), { ttl: '1h' }),
+
+  async listPage(db) {
+    const { items } = await db.list({ prefix: 'lots/' }, { limit: 50 });
+    check(items.filter((item) => item.json<Lot>().sku).length === 50);
+  },
+  async select(db) {
+    const { items } = await db.select(lots, oldestOf('s7', 50));
+    check(items.filter((item) => item.json<Lot>().sku).length === 50);
+  },
+  async aggregate(db) {
+    const query = { where: { qty: { gt: 10 } }, groupBy: ['sku'], sum: ['qty'] } as const;
+    check((await db.aggregate(lots, query)).groups.length === 20);
+  },
+  async build(db) {
+    const unique = { type: 'string', default: freshId() } as const;
+    const fresh = table('lots/', {
+      columns: { ...columns, unique },
+      indexes: [['sku', 'expires']],
+    });
+    await db.select(fresh, { limit: 1 });
+  },
+  reserve: (db) => Promise.all(times(30, () => reserve(db))),
 
   async watch(db, keys) {
     let seen = 0;

@@ -13,12 +13,16 @@ interface Row extends Feature {
   readonly calls: number;
   readonly beforeAll?: Job;
   readonly beforeEach?: Job;
+  /** The row shows the elapsed time of the slowest put during the job, instead of CPU time. */
+  readonly timesPuts?: true;
 }
 
 const usualKeys = 1_000;
 const tenant = 'keys in the tenant';
 /** Followers apply a write after its response. A turn of few calls waits for that, and for garbage collection. */
 const settleMsOf = (calls: number) => (calls < 10 ? 500 : 20);
+
+const onLots = { grows: 'records', beforeAll: 'fillLots' } as const;
 
 const rows: readonly Row[] = [
   { name: 'get', job: 'get', calls: 100, grows: tenant },
@@ -73,6 +77,26 @@ const rows: readonly Row[] = [
     beforeEach: 'fillOld',
   },
   { name: '1,000 puts with Promise.all', job: 'putAll', calls: 1, grows: 'puts', isLong: true },
+  { name: 'list of 50 of 10,000 records', job: 'listPage', calls: 100, ...onLots },
+  { name: 'select, an indexed page of 50 records', job: 'select', calls: 100, ...onLots },
+  { name: 'aggregate, 20 sums of all records', job: 'aggregate', calls: 10, ...onLots },
+  { name: '30 procedures that select and write one record', job: 'reserve', calls: 10, ...onLots },
+  {
+    name: 'slowest put (elapsed) beside a scan of all records',
+    job: 'aggregate',
+    calls: 1,
+    timesPuts: true,
+    ...onLots,
+  },
+  {
+    name: 'slowest put (elapsed) beside a build of all records',
+    job: 'build',
+    calls: 1,
+    timesPuts: true,
+    isLong: true,
+    ...onLots,
+  },
+  { name: 'build a table of all records', job: 'build', calls: 1, isLong: true, ...onLots },
   { name: 'create a tenant, and put', job: 'create', calls: 4 },
 ];
 
@@ -114,7 +138,22 @@ async function startWorker(file: string, setup: WorkerSetup) {
     if (!prepared.has(`${job} ${scale}`)) await run(job, scale);
     prepared.add(`${job} ${scale}`);
   };
-  const turn = async ({ job, calls, grows, beforeAll, beforeEach }: Row, scale: Scale) => {
+  const slowestPutMs = async (job: Job, scale: Scale) => {
+    let [isDone, slowestMs] = [false, 0];
+    const putting = async () => {
+      while (!isDone) {
+        const sinceMs = performance.now();
+        await run('put', scale);
+        slowestMs = Math.max(slowestMs, performance.now() - sinceMs);
+      }
+    };
+    await Promise.all([run(job, scale).finally(() => (isDone = true)), putting()]);
+    return slowestMs;
+  };
+  const turn = async (
+    { job, calls, grows, beforeAll, beforeEach, timesPuts }: Row,
+    scale: Scale,
+  ) => {
     const count = grows === tenant ? calls : Math.ceil(calls / scale);
     await runOnce('seed', scale);
     if (beforeAll) await runOnce(beforeAll, scale);
@@ -122,6 +161,7 @@ async function startWorker(file: string, setup: WorkerSetup) {
     // Waking an idle tenant is not part of the feature's cost.
     await run('get', scale);
     await sleep(settleMsOf(calls));
+    if (timesPuts) return slowestPutMs(job, scale);
     const beforeMs = exactCpuMs([child.pid]);
     for (let n = 0; n < count; n += 1) await run(job, scale);
     await sleep(settleMsOf(calls));

@@ -49,7 +49,9 @@ export type Where<T extends Table> = {
 type Keyword = 'AND' | 'OR' | 'NOT' | keyof Filter<{ type: 'string'; value: string }>;
 
 /** Refuses `undefined`, even without `exactOptionalPropertyTypes`, and the unknown names that inference lets pass. */
-export type Exact<W, T extends Table> = W extends string | number | boolean | symbol | null | Date
+type ExactWhere<W, T extends Table> = NoInfer<{ readonly where?: Exact<W, T> | Skip }>;
+
+type Exact<W, T extends Table> = W extends string | number | boolean | symbol | null | Date
   ? W
   : W extends readonly (infer Each)[]
     ? readonly Exact<Each, T>[]
@@ -104,6 +106,19 @@ export interface AggregateQuery<
   /** The columns whose greatest value is returned. */
   readonly max?: readonly Max[];
 }
+
+/** A query of `select` in which the compiler refuses `undefined` and unknown columns. */
+export type ExactSelect<T extends Table, W> = SelectQuery<NoInfer<T>, W> & ExactWhere<W, T>;
+
+/** A query of `aggregate` in which the compiler refuses `undefined` and unknown columns. */
+export type ExactAggregate<T extends Table, W, Sum, Min, Max> = AggregateQuery<
+  T,
+  W,
+  Sum,
+  Min,
+  Max
+> &
+  ExactWhere<W, T>;
 
 /** The options of `aggregate` that divide the rows into groups. */
 export interface GroupQuery<G, Sum extends string, Min extends string, Max extends string> {

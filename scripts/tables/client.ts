@@ -42,7 +42,7 @@ const helpers = [
     'Uninferred',
     'OnlyJson',
     'Checked',
-    'Exact',
+    'ExactWhere',
     'Resolved',
     'Known',
     'KnownColumns',

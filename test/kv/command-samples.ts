@@ -37,6 +37,7 @@ export const samples = {
     case: 'schedule',
     value: { txn: { success }, calls: [{ action: { case: 'add', value: { input: '1' } } }] },
   }),
+  guarded: encode({ case: 'guarded', value: { txn: { success } } }),
   runs: encode({ case: 'runs', value: {} }),
   revert: encode({ case: 'revert', value: { key, revision: 1n } }),
   compact: compact(1),

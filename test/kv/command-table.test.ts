@@ -60,6 +60,7 @@ it('keeps the released decisions', () => {
     update: rules 17, client, needs [write keys], 258 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
     commit: rules 20, client, needs [write keys], 258 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
     schedule: rules 21, client, needs [root,write keys], 515 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
+    guarded: rules 22, client, needs [everyKey,write keys], 258 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent
     runs: rules 21, leader, needs [root], 0 bytes, refused if [CORRUPT]
     revert: rules 13, client, needs [write keys,read keys], 256 bytes, refused if [suspended,deleted,migrating,NOSPACE,CORRUPT], idempotent, audits revert
     compact: rules 1, client, needs [root], 0 bytes, refused if [migrating,CORRUPT]

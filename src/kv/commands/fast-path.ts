@@ -94,7 +94,11 @@ const incrementTags = [CommandSchema.field.increment, CommandSchema.field.update
 const incrementsTag = tagOf(IncrementsSchema.field.increments);
 
 const transactionTags = [...incrementTags, tagOf(txn), onceTag];
-const callTags = [CommandSchema.field.schedule, CommandSchema.field.runs].map(tagOf);
+const callTags = [
+  CommandSchema.field.schedule,
+  CommandSchema.field.guarded,
+  CommandSchema.field.runs,
+].map(tagOf);
 
 /** The state machine decides by their work whether transactions are small enough to stay unsaved. */
 function isOneOf(tags: readonly number[], command: Uint8Array): boolean {

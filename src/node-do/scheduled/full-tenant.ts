@@ -28,7 +28,7 @@ const passedMax = 128;
  * of them it proposes. Returns the bytes that the command adds, if it is such a procedure and frees too little.
  */
 export function unearnedBytes(machine: StateMachine, { op }: Command): number {
-  if (op.case !== 'schedule' || !isCleanUp(op.value)) return 0;
+  if ((op.case !== 'schedule' && op.case !== 'guarded') || !isCleanUp(op.value)) return 0;
   const added = bytesOfSchedule(op.value);
   let freed = 0;
   for (const { request } of added > 0 ? txnOf(op.value).success : []) {

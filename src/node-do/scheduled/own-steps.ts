@@ -12,6 +12,7 @@ export function viewAfter(view: View, end: CallStep): View {
   return {
     revision: view.revision,
     read: (range) => view.read(range),
+    query: (kind, body) => view.query(kind, body),
     readMetadata: (key, property) => view.readMetadata(key, property),
     readCall(name, id) {
       const listed = view.readCall(name, id);

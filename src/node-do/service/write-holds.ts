@@ -19,6 +19,15 @@ export interface Hold {
   release(): void;
 }
 
+/** Selects a command that writes these ranges. */
+export type IsHeld = (command: Uint8Array, ranges: readonly Bounds[]) => boolean;
+
+/** The keys that a call has read, and the other writes that would make its commit fail. */
+export interface Contested {
+  readonly ranges: readonly Bounds[];
+  readonly isRival: IsHeld;
+}
+
 interface Write {
   readonly command: Uint8Array;
   /** The keys that it writes. Most commands meet no hold, and are never decoded. */
@@ -28,7 +37,7 @@ interface Write {
 export class WriteHolds {
   private readonly clock: Pick<Clock, 'now'>;
   private readonly member: LocalMember;
-  private readonly holds = new Set<{ readonly ranges: readonly Bounds[] }>();
+  private readonly holds = new Set<Contested>();
   private readonly inProgress = new Map<Write, Promise<unknown>>();
   private heldCount = 0;
 
@@ -37,19 +46,19 @@ export class WriteHolds {
     this.member = member;
   }
 
-  hold(ranges: readonly Bounds[]): Hold {
-    const hold = { ranges };
+  hold(contested: Contested): Hold {
+    const hold = { ...contested };
     this.holds.add(hold);
     const release = () => {
       if (this.holds.delete(hold) && this.heldCount > 0) this.member.runEmptyTurn();
     };
-    return { isQuiet: this.quiet(ranges), release };
+    return { isQuiet: this.quiet(hold), release };
   }
 
   /** Calls `propose` once no call holds a key of the command. */
   async admit<T>(command: Uint8Array, deadline: number, propose: () => Promise<T>): Promise<T> {
     const write = { command };
-    const isFree = () => ![...this.holds].some(({ ranges }) => touches(write, ranges));
+    const isFree = () => ![...this.holds].some((hold) => touches(write, hold));
     if (this.holds.size > 0 && !isFree()) {
       const now = this.clock.now();
       this.heldCount += 1;
@@ -63,15 +72,18 @@ export class WriteHolds {
   }
 
   /** A write that an earlier hold has just released may begin during the wait, so this looks twice. */
-  private async quiet(ranges: readonly Bounds[]): Promise<void> {
+  private async quiet(hold: Contested): Promise<void> {
     for (let look = 0; look < 2; look++) {
-      const earlier = [...this.inProgress].filter(([write]) => touches(write, ranges));
+      const earlier = [...this.inProgress].filter(([write]) => touches(write, hold));
       await Promise.allSettled(earlier.map(([, proposed]) => proposed));
     }
   }
 }
 
-function touches(write: Write, ranges: readonly Bounds[]): boolean {
+function touches(write: Write, { ranges, isRival }: Contested): boolean {
   write.ranges ??= rangesWrittenBy(write.command);
-  return write.ranges.some((written) => ranges.some((range) => overlaps(range, written)));
+  return (
+    write.ranges.some((written) => ranges.some((range) => overlaps(range, written))) ||
+    isRival(write.command, write.ranges)
+  );
 }

@@ -90,7 +90,7 @@ function explain(error: unknown): never {
       "a query builds a copy of its table, so it needs permission to write all of the tenant's keys; run it in your server's code",
     );
   if (error instanceof Refusal && error.storeError === 'NotCapable')
-    throw storeRefusal('NotCapable', false, 'queries need a leader with version 0.14.0 or later');
+    throw new Refusal('upgrade-required', 'queries need a leader with version 0.14.0 or later');
   throw error;
 }
 

@@ -145,9 +145,19 @@ virtual('copies do not count toward the quota, but have a limit of their own', a
   await load(db, 100, wideRecord);
   expect((await db.aggregate(wide)).count).toBe(100);
   expect(machineOf(tenant).copies.bytes).toBeGreaterThan(4 << 20);
-  await load(db, 300, wideRecord);
+  await load(db, 450, wideRecord);
   await expect(db.aggregate(wide)).rejects.toThrow(/table-limit.*16777216 bytes/);
   await db.put('still', 'writable');
+});
+
+virtual('a table that is too large to build stops no other', async (tenant) => {
+  const { db } = tenant;
+  tenant.restart({ quotaBytes: 4 << 20 });
+  await db.aggregate(other(1));
+  await load(db, 450, wideRecord);
+  await expect(db.aggregate(wide)).rejects.toMatchObject({ code: 'table-limit' });
+  await db.put('t1/a', {});
+  expect((await db.aggregate(other(1))).count).toBe(1);
 });
 
 virtual(

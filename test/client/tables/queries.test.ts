@@ -24,6 +24,7 @@ virtual("the manual's code runs unchanged", async ({ db }) => {
     ['Crème'],
     [],
   ]);
+  expect(await page.reserve(db, { sku: 'A1', units: 13 })).toContain('Not enough');
   expect(await Array.fromAsync(page.expiredKeys(db))).toEqual(['lots/3']);
   expect(await page.report(db)).toEqual({
     lots: 2,
@@ -38,6 +39,8 @@ virtual("the manual's code runs unchanged", async ({ db }) => {
       { group: { expires: '2027-03' }, count: 2 },
     ],
   });
+  expect(await page.reserve(db, { sku: 'A1', units: 8 })).toBe('Reserved');
+  expect((await page.findLots(db)).lots).toMatchObject([{ name: 'Crème', qty: 4 }]);
 });
 
 const many = (count: number) => Array.from({ length: count }, (_, at) => `c${at}`);

@@ -1,6 +1,13 @@
 /** What the compiler accepts, refuses and infers for tables. `npm run types` compiles this file, but nothing runs it. */
 import * as v from 'valibot';
-import { type Client, type Row, skip, table, type Where } from '../../../client/index.ts';
+import {
+  type Client,
+  type Row,
+  skip,
+  type Transaction,
+  table,
+  type Where,
+} from '../../../client/index.ts';
 
 type Equal<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -58,6 +65,11 @@ const page = await db.select(lots, {
 assertType<Equal<(typeof page.items)[0]['value']['qty'], number>>();
 await db.select(lots, { where: { ...where, status: maybe ?? skip, sku: { in: ['a'] } } });
 await db.select(lots, { where: { AND: [where, { name: { contains: maybe ?? skip } }] } });
+await db.select(lots, { where: maybe ? { status: maybe } : { OR: [{ sku: 'a' }, { qty: 1 }] } });
+await db.aggregate(lots, { where: maybe ? { status: maybe } : skip });
+await db.transaction(async (tx) => (await tx.aggregate(lots, { where, sum: ['qty'] })).sum.qty);
+// @ts-expect-error: there is no such option.
+await db.select(lots, { after: 'x' });
 // @ts-expect-error: an optional condition needs `skip`.
 await db.select(lots, { where: { status: maybe } });
 // @ts-expect-error: so does an optional operand.
@@ -85,3 +97,6 @@ assertType<
 await db.aggregate(lots, { sum: ['sku'] });
 // @ts-expect-error: only groups have a limit.
 await db.aggregate(lots, { limit: 1 });
+
+/** One function can serve a client and a transaction. */
+export const reader: Pick<Transaction, 'select' | 'aggregate'> = db;

@@ -90,7 +90,10 @@ withDistantQuorum('a hold delays no write of another key, and none for long', as
     });
     return timed(() => holds.admit(command, Date.now() + 5_000, async () => {}));
   };
-  const { release } = holds.hold([boundsOf(bytes('a'), bytes('c'))]);
+  const { release } = holds.hold({
+    ranges: [boundsOf(bytes('a'), bytes('c'))],
+    isRival: () => false,
+  });
   expect(await Promise.all([put('b'), put('c')])).toEqual([1_000, 0]);
   void tenant.sleep(30).then(release);
   expect(await put('b')).toBe(30);

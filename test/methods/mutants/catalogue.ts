@@ -7,6 +7,7 @@ import { historyMutants } from './history.ts';
 import type { Mutant } from './mutant.ts';
 import { nameMutants } from './names.ts';
 import { procedureMutants } from './procedures.ts';
+import { queryMutants } from './queries.ts';
 import { readLeaseMutants } from './read-leases.ts';
 import { recoveryMutants } from './recovery.ts';
 import { replayMutants } from './replay.ts';
@@ -445,6 +446,7 @@ export const mutants: readonly Mutant[] = [
   ...slownessMutants,
   ...resendMutants,
   ...transactionMutants,
+  ...queryMutants,
   ...turnMutants,
   ...procedureMutants,
   ...scheduledMutants,

@@ -2,7 +2,13 @@
 import type { Operations } from './common.ts';
 
 const table = { keys: 'lots/', columns: { sku: 'string', qty: 'number' }, indexes: [['sku']] };
-const problems = ['bad-query', 'bad-record', 'query-too-large', 'table-limit'] as const;
+const problems = [
+  'bad-query',
+  'bad-record',
+  'query-too-large',
+  'table-limit',
+  'upgrade-required',
+] as const;
 const result = { next_cursor: null, revision: 14, rows_read: 0, tenant_id: 'default' };
 
 export const tableOperations: Operations = {

@@ -13,7 +13,7 @@ export const forever: Moment = { order: Infinity, ms: Infinity };
 
 /** These errors mean that the client has built a wrong request, or has misjudged the service. */
 const unexpectedCodes =
-  /^(invalid-value|bad-request|key-not-found|tenant-replaced|server-too-old|compacted|future-revision|idempotency-mismatch)$/;
+  /^(invalid-value|bad-request|key-not-found|tenant-replaced|server-too-old|compacted|future-revision|idempotency-mismatch|bad-query|bad-record|query-too-large|snapshot-expired)$/;
 
 export interface Recorded {
   readonly name: string;

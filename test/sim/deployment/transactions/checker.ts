@@ -6,6 +6,13 @@
 import type { Moment } from '../ledger.ts';
 import { Violation } from '../run.ts';
 
+type Row = readonly [key: string, value: string];
+
+export interface Filter {
+  readonly groups?: readonly number[] | undefined;
+  readonly rankBelow?: number | undefined;
+}
+
 export type Step =
   | { readonly type: 'get'; readonly key: string; readonly value: string | null }
   | {
@@ -15,6 +22,17 @@ export type Step =
       readonly limit: number | undefined;
       readonly isDescending?: boolean;
       readonly items: readonly (readonly [key: string, value: string])[];
+    }
+  /** A query of the keys `k/?`, whose values are JSON objects with the numbers `group` and `rank`. */
+  | {
+      readonly type: 'query';
+      readonly where: Filter;
+      /** Rows are sorted by rank and then by key, or only by key if this is 0. */
+      readonly sign: 1 | -1 | 0;
+      /** The last row of the previous page. */
+      readonly after?: Row | undefined;
+      readonly items: readonly Row[];
+      readonly hasMore: boolean;
     }
   | {
       readonly type: 'put' | 'create';
@@ -121,6 +139,12 @@ function apply(attempt: Attempt, before: State): State | null {
       if (!reads(step.key, step.value)) return null;
     } else if (step.type === 'list') {
       if (!isListRight(step, [...stored.keys(), ...written.keys()], reads)) return null;
+    } else if (step.type === 'query') {
+      const rows = [...new Set([...stored.keys(), ...written.keys()])].flatMap((key): Row[] => {
+        const entry = entryOf(key);
+        return entry && /^k\/.$/.test(key) ? [[key, entry.value]] : [];
+      });
+      if (!isQueryRight(step, rows, reads)) return null;
     } else if (step.type === 'delete') {
       written.set(step.key, undefined);
     } else if (step.type === 'increment') {
@@ -173,5 +197,29 @@ function isListRight(
     keys.filter((key) => listed.has(key)).join() === items.map(([key]) => key).join();
   return (
     isOrdered && items.length <= limit && keys.every((key) => reads(key, listed.get(key) ?? null))
+  );
+}
+
+/** Whether the query has returned the first matching rows in order. A row that it has left out must have expired. */
+function isQueryRight(
+  { where, sign, after, items, hasMore }: Extract<Step, { type: 'query' }>,
+  rows: readonly Row[],
+  reads: (key: string, value: string | null) => boolean,
+): boolean {
+  const compare = ([keyA, a]: Row, [keyB, b]: Row) =>
+    sign * (JSON.parse(a).rank - JSON.parse(b).rank) ||
+    (sign || 1) * (keyA.charCodeAt(2) - keyB.charCodeAt(2));
+  const matching = rows.filter((row) => {
+    const { group, rank } = JSON.parse(row[1]);
+    const passes = (where.groups?.includes(group) ?? true) && rank < (where.rankBelow ?? Infinity);
+    return passes && (!after || compare(row, after) > 0);
+  });
+  const last = items.at(-1);
+  const page = matching.filter((row) => !hasMore || !last || compare(row, last) <= 0).sort(compare);
+  const returned = new Map(items);
+  return (
+    hasMore === page.length < matching.length &&
+    page.filter(([key]) => returned.has(key)).join() === items.join() &&
+    page.every(([key]) => reads(key, returned.get(key) ?? null))
   );
 }

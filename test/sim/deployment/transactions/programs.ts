@@ -2,6 +2,7 @@
 import type { Item, Transaction } from '../../../../client/index.ts';
 import type { Run } from '../run.ts';
 import type { Step } from './checker.ts';
+import { query, recordOf } from './queries.ts';
 
 export const keys = ['k/a', 'k/b', 'k/c', 'k/d', 'k/e', 'k/f'];
 /** These keys lie among the others. A list that includes them is too long for one comparison for each key. */
@@ -11,6 +12,8 @@ const counters = ['n/a', 'n/b'];
 /** The shares of a seed's reads and writes. If all seeds mixed them evenly, one comparison would hide the lack of another. */
 export interface Mix {
   readonly lists: number;
+  /** The share of reads that are queries. If it is not 0, the values are records. */
+  readonly queries: number;
   readonly deletes: number;
   /** The share of calls that are procedures. */
   readonly procedures: number;
@@ -49,6 +52,7 @@ export class Program {
   private async read(): Promise<void> {
     const { run, tx, steps } = this;
     const { random } = run;
+    if (this.mix.queries > 0 && run.chance(this.mix.queries)) return query(run, tx, steps);
     if (!run.chance(this.mix.lists)) {
       const chosen = [random.pick(keys), random.pick([...keys, ...counters])];
       const items = run.chance(0.5)
@@ -73,7 +77,7 @@ export class Program {
   private write(): void {
     const { run, tx, steps } = this;
     const key = run.random.pick(keys);
-    const value = String(run.uniqueNumber());
+    const value = valueFor(run, this.mix, key);
     const wasRead = steps.some((step) => step.type === 'get' && step.key === key);
     if (run.chance(this.mix.deletes)) {
       tx.delete(key);
@@ -98,6 +102,10 @@ export class Program {
       this.steps.push({ type: 'increment', key, ...options });
     }
   }
+}
+
+export function valueFor(run: Run, { queries }: Mix, key: string): string {
+  return queries > 0 ? recordOf(key, run.uniqueNumber()) : String(run.uniqueNumber());
 }
 
 export function getStep(key: string, item: Item | null): Step {

@@ -16,9 +16,10 @@ import {
   settle,
   writeReceipt,
 } from './attempts.ts';
-import { checkHistory } from './checker.ts';
+import { checkHistory, type Step } from './checker.ts';
 import { callProcedure, Versions } from './procedures.ts';
-import { ballast, getStep, keys, listStep, type Mix, Program } from './programs.ts';
+import { ballast, getStep, keys, listStep, type Mix, Program, valueFor } from './programs.ts';
+import { query } from './queries.ts';
 
 /** The faults that leave every member's data intact, and changes of how reads are served. */
 const { 'unreadable table': _, 'failing bucket': __, 'short deadlines': ___, ...outages } = faults;
@@ -60,6 +61,8 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
     deletes: random.pick([0.2, 0.5]),
     procedures: isCrowded ? 0.95 : random.pick([0, 0.3, 0.9]),
     isCrowded,
+    // Tests and mutants rely on what the first seeds do without queries.
+    queries: run.seed < 10 ? 0 : random.pick([0, 0.5, 1, 1]),
   };
   const call: typeof transact = (...given) =>
     (run.chance(mix.procedures) ? callProcedure : transact)(...given);
@@ -155,6 +158,8 @@ function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Clien
     if (response === null || run.chance(lossRate)) throw new Error('connection lost');
     const turn = response.headers.get('kv-turn');
     if (turn) run.events.add(`turn ${turn}`);
+    if (response.ok && String(init.body).includes('"guard"'))
+      run.events.add(`guard ${body.includes('"succeeded":true') ? 'held' : 'failed'}`);
     if (response.ok && String(init.body).includes('"count"')) run.events.add('long list');
     if (url.includes('/procedure') && headers.get('prefer')?.includes('resend-age') && response.ok)
       run.events.add(`resent procedure: ${body.includes('declined') ? 'declined' : 'result'}`);
@@ -184,8 +189,17 @@ async function compact(run: Run, name: string): Promise<void> {
 }
 
 /** An ordinary read, which must agree with the transactions too. */
-async function get(run: Run, db: Client, recorded: Recorded[]): Promise<void> {
+async function get(run: Run, db: Client, recorded: Recorded[], mix: Mix): Promise<void> {
   const [attempt, key] = [begin(run, recorded), run.random.pick(keys)];
+  if (mix.queries > 0 && run.chance(mix.queries)) {
+    const steps: Step[] = [];
+    return query(run, db, steps, 1).then(
+      () => {
+        Object.assign(attempt, { steps, completed: run.ledger.now() });
+      },
+      (error) => void expected(error),
+    );
+  }
   await db.get(key).then((item) => {
     attempt.steps = [getStep(key, item)];
     attempt.completed = run.ledger.now();
@@ -195,7 +209,7 @@ async function get(run: Run, db: Client, recorded: Recorded[]): Promise<void> {
 /** A write without comparisons, which no procedure can predict. */
 async function write(run: Run, db: Client, recorded: Recorded[], mix: Mix): Promise<void> {
   const [attempt, key] = [begin(run, recorded), run.random.pick(keys)];
-  const value = String(run.uniqueNumber());
+  const value = valueFor(run, mix, key);
   const ttlMs = run.random.pick([0, 0, 100, 300]) || undefined;
   const isDelete = run.chance(mix.deletes);
   attempt.steps = [isDelete ? { type: 'delete', key } : { type: 'put', key, value, ttlMs }];

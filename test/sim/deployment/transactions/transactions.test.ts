@@ -2,19 +2,24 @@ import { expect, test } from 'vitest';
 import { replayOf, simulate } from '../simulate.ts';
 import { type Attempt, checkHistory, type Step } from './checker.ts';
 
-test('simulated transactions are strictly serializable', {
-  tags: 'long',
-  timeout: 300_000,
-}, async () => {
+async function eventsOf(seeds: readonly number[]): Promise<ReadonlySet<string>> {
   const events = new Set<string>();
-  // Only seed 9 detects the mutant that does not compare a listed range.
-  for (const seed of [1, 2, 3, 4, 5, 6, 9]) {
+  for (const seed of seeds) {
     const occurred = await simulate(seed, undefined, 'transactions').catch((error: Error) => {
       error.message += `\n${replayOf(seed, 'transactions')}`;
       throw error;
     });
     for (const event of occurred) events.add(event);
   }
+  return events;
+}
+
+test('simulated transactions are strictly serializable', {
+  tags: 'long',
+  timeout: 300_000,
+}, async () => {
+  // Only seed 9 detects the mutant that does not compare a listed range.
+  const events = await eventsOf([1, 2, 3, 4, 5, 6, 9]);
   // The checks would also pass if nothing happened, or if every transaction failed.
   const required = [
     ...['committed', 'read', 'counter-limit', 'txn-conflict', 'read at a follower'],
@@ -24,6 +29,15 @@ test('simulated transactions are strictly serializable', {
     ...['procedure run again', 'resent procedure: result', 'resent procedure: declined'],
     ...['list of a pending put', 'list of a pending delete', 'procedure waited: conflict'],
   ];
+  expect(required.filter((event) => !events.has(event))).toEqual([]);
+});
+
+test('simulated transactions with queries are strictly serializable', {
+  tags: 'long',
+  timeout: 300_000,
+}, async () => {
+  const required = ['guard held', 'guard failed', 'query of a pending write', 'restart: expired'];
+  const events = await eventsOf([10, 11, 12]);
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });
 
@@ -38,6 +52,11 @@ const create = (key: string): Step => ({ type: 'create', key, value: '2' });
 const spend: Step = { type: 'increment', key: 'x', by: -1, min: 0 };
 const list = (keys: string, limit?: number): Step => {
   return { type: 'list', start: 'a', end: 'z', limit, items: [...keys].map((key) => [key, '1']) };
+};
+
+const row = (key: string, group = 0) => [key, JSON.stringify({ group, rank: 0 })] as const;
+const query = (...items: ReturnType<typeof row>[]): Step => {
+  return { type: 'query', where: { groups: [0] }, sign: 1, items, hasMore: false };
 };
 
 function attempt(from: number, to: number, revision: number, ...steps: Step[]): Attempt {
@@ -65,6 +84,17 @@ test.for<[string, ...Attempt[]]>([
     attempt(3, 9, 3, get('y', '1'), put('x', '2')),
   ],
   ['a phantom', attempt(2, 8, 2, put('b', '1')), attempt(3, 9, 3, list('xy'), put('c', '1'))],
+  [
+    'a phantom of a query',
+    attempt(2, 8, 2, put(...row('k/a'))),
+    attempt(3, 9, 3, query(), put('c', '1')),
+  ],
+  ['a stale query', attempt(2, 3, 2, put(...row('k/a'))), attempt(4, 5, 0, query())],
+  [
+    'a row that does not match',
+    attempt(2, 3, 2, put(...row('k/a', 1))),
+    attempt(4, 5, 0, query(row('k/a', 1))),
+  ],
   ['a list that skips a key', attempt(2, 3, 0, list('y', 1))],
   ['a list in the wrong order', attempt(2, 3, 0, list('yx'))],
   ['a missed write of its own', attempt(2, 3, 2, put('x', '2'), get('x', '1'))],
