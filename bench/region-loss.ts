@@ -81,7 +81,6 @@ Object.assign(globalThis, { fetch: receiveAlert });
 const vars = {
   API_TOKEN: 'secret',
   LOCATION_HINTS: '1=weur,2=eeur,3=enam',
-  USAGE_REPORTS: 'daily',
   ALERT_URL: 'https://pager.example/',
 };
 const cloud = new Outage({ bundle, classes: { RAFT_NODE: 'RaftNode' }, vars });

@@ -21,7 +21,7 @@ export interface Load {
 }
 
 /** Longer than every TTL, and than the delay of a tenant's last report to the registry. */
-const idleAfterMs = 3 * 3_600_000;
+const idleAfterMs = 30 * 3_600_000;
 
 /** Throws if more than `kept` keys remain. */
 async function compact(site: Site, kept: number): Promise<void> {

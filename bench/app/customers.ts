@@ -30,8 +30,6 @@ export interface Customers {
    * new isolate, because among many quiet customers, an isolate seldom serves the same one twice.
    */
   readonly isBusy?: boolean;
-  /** `once` is `daily` with HOURLY_REPORTS=false. */
-  readonly reports: 'continuous' | 'daily' | 'once';
   readonly hasBackups?: boolean;
   /** The payments that each customer has made at sign-up. */
   readonly earlierPayments?: number;
@@ -47,7 +45,6 @@ export interface Customers {
 /** A store packs its responses into fewer rows once it has stored 32. */
 const usual = {
   operation: 'pay',
-  reports: 'once',
   hasBackups: true,
   earlierPayments: 40,
 } as const;
@@ -61,8 +58,6 @@ export const customerRows: readonly (Customers & { name: string; count: number }
   { name: '… with one member', ...busy, ...alone },
   { name: 'A payment an hour', ...hourly },
   { name: '… without backups', ...hourly, hasBackups: false },
-  { name: '… with hourly reports', ...hourly, reports: 'daily' },
-  { name: '… with `USAGE_REPORTS=continuous`', ...hourly, reports: 'continuous' },
   { name: 'A payment a day', ...daily },
   { name: '… in a new store', ...daily, earlierPayments: 0 },
   { name: '… without backups', ...daily, hasBackups: false },
@@ -75,22 +70,12 @@ const inOneRegion = { layout: (origin: Origin) => ({ regions: [origin, origin, o
 /** `count` is the number of customers that are added to a deployment with one. */
 const added: typeof customerRows = [
   { name: 'Idle', ...usual, perDay: 0, earlierPayments: 0, count: 9 },
-  {
-    name: '… with hourly reports',
-    ...usual,
-    perDay: 0,
-    earlierPayments: 0,
-    reports: 'daily',
-    count: 9,
-  },
   { name: 'A payment an hour', ...hourly, count: 3 },
   { name: '… with three members in one region', ...hourly, ...inOneRegion, count: 3 },
   { name: '… with one member', ...hourly, ...alone, count: 3 },
-  { name: '… with hourly reports', ...hourly, reports: 'daily', count: 3 },
   { name: '… on a plain Durable Object', ...hourly, isPlain: true, count: 3 },
   { name: 'A payment a day', ...daily, count: 9 },
   { name: '… with one member', ...daily, ...alone, count: 9 },
-  { name: '… with hourly reports', ...daily, reports: 'daily', count: 9 },
   { name: 'A get an hour', ...hourly, operation: 'get', earlierPayments: 0, count: 3 },
 ];
 
@@ -100,18 +85,16 @@ const keep = '7 daily, 4 weekly';
 const filesPerPage = 1_000;
 const worker = await bundleFile('bench/app/customers.worker.ts');
 
-function applicationOf({ isPlain, reports, hasBackups }: Customers, bucket: Bucket): Application {
+function applicationOf({ isPlain, hasBackups }: Customers, bucket: Bucket): Application {
   if (isPlain) return applications.plainCustomers;
   const { operations } = applications;
-  const vars = { ...operations.vars, USAGE_REPORTS: reports === 'once' ? 'daily' : reports };
-  if (!hasBackups) return { ...operations, vars };
+  if (!hasBackups) return operations;
   const backups = {
     BACKUP_EVERY: '1d',
     BACKUP_KEEP: keep,
-    BACKUP_SECRET: 'x'.repeat(32),
-    QUORATE_HOURLY_REPORTS: String(reports !== 'once'),
+    QUORATE_BACKUP_KEYS: Buffer.alloc(32, 1).toString('base64'),
   };
-  return { ...operations, vars: { ...vars, ...backups }, bucket };
+  return { ...operations, vars: { ...operations.vars, ...backups }, bucket };
 }
 
 interface Customer {

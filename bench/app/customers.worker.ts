@@ -19,9 +19,7 @@ export type Operation = keyof typeof operations;
 export default {
   async fetch(request, env) {
     const [, name, id = ''] = new URL(request.url).pathname.split('/');
-    await operations[name as Operation](
-      connect(openStore(env, { id }), { cf: request.cf, once: false }),
-    );
+    await operations[name as Operation](connect(openStore(env, { id }), { cf: request.cf }));
     return new Response(null);
   },
 } satisfies ExportedHandler<QuorateEnv>;

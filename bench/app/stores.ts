@@ -24,7 +24,6 @@ const defaults = {
   BACKUP_EVERY: '1d',
   BACKUP_KEEP: '7 daily, 4 weekly',
   BACKUP_SECRET: 'hush',
-  USAGE_REPORTS: 'daily',
 };
 const isRegistry = (object: EmulatedObject | null) => object?.name.startsWith('_system');
 

@@ -41,8 +41,6 @@ Tenants and storage:
   TENANT_HOST                  domain under which each tenant gets a subdomain, such as kv.example.com
   KEEP_DELETED_DAYS            days for which a deleted tenant can be undeleted, 0 to 365 (default: 7)
   KEEP_USAGE_DAYS              days of usage history that are kept, 2 to 400 (default: 400)
-  USAGE_REPORTS                when quiet tenants report their usage: continuous or daily (default: continuous)
-  HOURLY_REPORTS               with false and daily reports, a tenant reports once between backups (default: true)
   QUOTA_BYTES                  size limit of each tenant’s database, up to 4 GiB (default: 2147483648)
   TABLE_BUILD_ROWS             rows that a tenant may write each day to build tables for queries (default: 2000000)
   MAX_REQUEST_BYTES            size limit of a write request (default and maximum: ${maxRequestBytes})
@@ -54,8 +52,8 @@ Tenants and storage:
 Backups:
   BACKUP_EVERY                 how often to back up tenants that have changed, such as 30m, 1h or 1d
   BACKUP_TO                    a directory, or s3://bucket/prefix with the usual AWS_* variables
-  BACKUP_SECRET                secret that encrypts API tokens in backups; if unset, backups omit them
-  QUORATE_BACKUP_KEYS          keys from openssl rand -base64 32; the first encrypts backups, and all decrypt
+  BACKUP_SECRET                secret that encrypts only the API tokens in backups (default: the first backup key)
+  QUORATE_BACKUP_KEYS          keys from openssl rand -base64 32; the first encrypts backups and their tokens, and all decrypt
   BACKUP_KEEP                  backups to keep, such as "24 hourly, 7 daily, 4 weekly" (default: all)
   AWS_CA_BUNDLE                PEM file with the private CA of the S3 endpoint
 

@@ -1,5 +1,6 @@
 /**
- * Encrypts the parts of a backup that grant access, with AES-256-GCM under a key derived from BACKUP_SECRET.
+ * Encrypts the parts of a backup that grant access, with AES-256-GCM under a key derived from BACKUP_SECRET
+ * or from one of QUORATE_BACKUP_KEYS (src/control/backups/tokens.ts).
  *
  *   8 bytes    the fingerprint of the secret, which tells a wrong secret from corrupt data
  *   12 bytes   the nonce

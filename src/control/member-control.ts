@@ -81,10 +81,11 @@ export class MemberControl {
   onMemberStart(tenant: TenantId, learners: readonly number[] | null): void {
     const env = this.controlEnv();
     nodeControlOf(env)?.onMemberStart(env, tenant);
-    const { platform, reportsDaily } = configOf(env);
+    const { platform } = configOf(env);
     const isBuiltIn = tenant === systemTenant || isDefaultId(tenant);
-    // This reads the registry once in each isolate, which on Cloudflare may be whenever a member wakes.
-    if (isBuiltIn || platform !== 'cloudflare' || !reportsDaily) void scheduleBackups(env);
+    // This reads the registry once in each isolate, which on Cloudflare may be whenever a member wakes. There,
+    // a tenant's first change under a new BACKUP_EVERY wakes the registry with a report.
+    if (isBuiltIn || platform !== 'cloudflare') void scheduleBackups(env);
     if (tenant === systemTenant && learners) void followRegistryReplicas(env, learners);
     // On Cloudflare each member may have its own isolate, so only these tenants log the warning.
     if (isBuiltIn) void warnOfLostData(env);

@@ -13,7 +13,7 @@ it.each([
   ['BACKUPS BACKUP_SECRET', { QUORATE_BACKUP_EVERY: '1d' }, 'BACKUPS BACKUP_SECRET'],
   ['BACKUPS', { QUORATE_BACKUP_EVERY: '1d', QUORATE_BACKUP_TO: 's3://a' }, ''],
   ['ALERT_URL', { QUORATE_ALERT_FORMAT: 'text' }, 'ALERT_URL'],
-  ['OPEN_TENANTS USAGE_REPORTS', { QUORATE_USAGE_REPORTS: '' }, 'OPEN_TENANTS'],
+  ['OPEN_TENANTS KEEP_DELETED_DAYS', { QUORATE_KEEP_DELETED_DAYS: '' }, 'OPEN_TENANTS'],
   ['ALERT_URL', { QUORATE_ALERT_URL: '' }, ''],
   ['API_TOKEN BACKUPS ALERT_URL MEMBERS JWT_ISSUER', {}, 'ALERT_URL'],
 ])('of %s beside %j, a Worker reads none and warns of "%s"', (bare, prefixed, warned) => {

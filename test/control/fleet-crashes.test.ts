@@ -64,7 +64,7 @@ const scenarios: Record<string, Scenario> = {
       await acme.write();
       await acme.pass(15_000);
       // A leader that crashed before it noticed the loss stays idle, and notices at the next write.
-      const isNoticed = acme.group.hasAlarm(1) || acme.group.hasAlarm(2);
+      const isNoticed = acme.group.hasAlarmToday(1) || acme.group.hasAlarmToday(2);
       if (!isNoticed) await acme.write();
     },
     voters: [1, 2, 721],

@@ -293,7 +293,10 @@ describe('the leader', () => {
     expect(acme.newest.leaderPlace).toBe(1);
     await failOver(acme, 1);
     await acme.pass(5 * minuteMs);
-    expect([acme.newest.leaderPlace, acme.fleet.world.isQuiet]).toEqual([1, true]);
+    expect(acme.newest.leaderPlace).toBe(1);
+    expect(acme.group.slots.filter((slot) => acme.group.hasAlarmToday(slot))).toEqual([]);
+    await acme.pass(30 * 60 * minuteMs);
+    expect(acme.fleet.world.isQuiet).toBe(true);
   });
 
   test('stays where a client has put it, also across restarts, until the next election', async () => {

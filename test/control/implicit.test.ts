@@ -227,7 +227,7 @@ test('`default` and an implicit tenant send alerts, and have their use counted',
   }
   await site.world.pass(2 * minute);
   expect(sent).toEqual(expect.arrayContaining(['acme full', 'default full']));
-  const { items } = await site.must('GET', '/admin/usage');
+  const { items } = await site.must('GET', '/admin/usage?fresh=true');
   expect(items).toMatchObject([{ id: 'acme' }, { id: 'default' }]);
 });
 

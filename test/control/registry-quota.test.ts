@@ -19,7 +19,7 @@ class SmallRegistry extends Deployment {
   readonly attempts: (string | null)[] = [];
   isPagerDown = false;
 
-  constructor(USAGE_REPORTS = 'continuous') {
+  constructor() {
     super(new Bucket(), { ALERT_URL: 'https://pager.example/', OPEN_TENANTS: 'true' });
     const fetch = async (_: string, { body, headers }: RequestInit) => {
       this.attempts.push(new Headers(headers).get('webhook-id'));
@@ -29,7 +29,7 @@ class SmallRegistry extends Deployment {
     };
     Object.assign(this.vars, { ALERTS: { fetch } });
     this.group('_system').settings = {
-      ...registrySettings(configOf({ USAGE_REPORTS })),
+      ...registrySettings(configOf()),
       quotaBytes: 2 ** 21,
     };
   }
@@ -132,8 +132,8 @@ test('the registry clears an alarm that an earlier release has raised', async ()
   expect(await site.reasons()).toBeUndefined();
 });
 
-test('a full registry with daily reports still deletes tenants', { tags: 'long' }, async () => {
-  site = new SmallRegistry('daily');
+test('a full registry still deletes tenants', { tags: 'long' }, async () => {
+  site = new SmallRegistry();
   await site.must('PUT', '/admin/tenants/acme');
   await site.writeUsage('large', 1_000_000);
   await site.fillTo(2);

@@ -139,23 +139,22 @@ describe('a recovery', () => {
     }
   });
 
-  test.each([
-    {},
-    { USAGE_REPORTS: 'daily' },
-    { USAGE_REPORTS: 'daily', QUORATE_HOURLY_REPORTS: 'false' },
-  ])('finds a call that is the only change since an earlier backup (%o)', async (vars) => {
-    const lost = new Application(vars);
-    await create(lost, 'acme');
-    await lost.schedule('acme', 'a', '99h');
-    await lost.backUp();
-    await lost.world.pass(5 * hour);
-    await lost.schedule('acme', 'b', '99h');
-    await lost.world.pass(hour + 5 * minute);
-    const next = new Application(vars, lost);
-    await next.restore();
-    const { calls } = await next.must('GET', '/t/acme/v1/scheduled?function=send');
-    expect(calls).toMatchObject([{ id: 'a' }, { id: 'b' }]);
-  });
+  test.each([{ BACKUP_EVERY: '1h' }, { BACKUP_EVERY: '2h' }])(
+    'finds a call that is the only change since an earlier backup (%o)',
+    async (vars) => {
+      const lost = new Application(vars);
+      await create(lost, 'acme');
+      await lost.schedule('acme', 'a', '99h');
+      await lost.backUp();
+      await lost.world.pass(5 * hour);
+      await lost.schedule('acme', 'b', '99h');
+      await lost.world.pass(hour + 5 * minute);
+      const next = new Application(vars, lost);
+      await next.restore();
+      const { calls } = await next.must('GET', '/t/acme/v1/scheduled?function=send');
+      expect(calls).toMatchObject([{ id: 'a' }, { id: 'b' }]);
+    },
+  );
 });
 
 describe.each(['acme', 'default'])('a copy of %s', (source) => {

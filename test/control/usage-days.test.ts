@@ -15,7 +15,9 @@ test('a short history shrinks the backup, and exports that reach beyond it warn'
   await site.world.settle(inflateBackup(site.bucket, 1, 100));
   const exportFrom = async (day: string) => {
     const init = { headers: { authorization: 'Bearer secret' } };
-    const reply = await site.world.settle(site.fetch(`/admin/usage?from=${day}&as=csv`, init));
+    const reply = await site.world.settle(
+      site.fetch(`/admin/usage?from=${day}&as=csv&fresh=true`, init),
+    );
     const days = new TextDecoder().decode(reply?.body).match(/^2026/gm)?.length;
     return [reply?.status, days, reply?.headers.get('kv-warning')];
   };

@@ -31,9 +31,9 @@ function member(role: string, name: string | null = 'acme') {
     sql: { first: () => undefined },
     databaseBytes: () => 1,
     quotaBytes: 1_000,
-    settings: {},
     now: () => now,
     wallTime: () => now,
+    settings: { backupEveryMs: 3_600_000 },
     reportUsage: async (usage: TenantUsage) => sentReports.push(usage) > 0,
   };
   const group = {

@@ -1,5 +1,6 @@
 /** Deployments in virtual time that share a bucket, so that one can be lost and another restored from it. */
 
+import { configOf } from '../../src/common/settings/config.ts';
 import { scheduleBackups } from '../../src/control/backups/round.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { Cluster, Instance } from './cluster.ts';
@@ -79,7 +80,9 @@ export class Deployment extends Fleet {
 
   override group(tenant: string): Cluster {
     const group = super.group(tenant);
-    group.isBackedUp = Boolean(this.vars.BACKUP_EVERY);
+    const { backupEveryMs } = configOf({ BACKUP_EVERY: this.vars.BACKUP_EVERY });
+    if (group.settings.backupEveryMs !== backupEveryMs)
+      group.settings = { ...group.settings, backupEveryMs };
     return group;
   }
 

@@ -31,6 +31,7 @@ interface UsageFlags {
   readonly from?: string;
   readonly to?: string;
   readonly csv?: true;
+  readonly fresh?: true;
 }
 
 /** Prints all pages of the usage report as one CSV table. */
@@ -81,10 +82,14 @@ export function defineList(tenants: Command): void {
 
 export function defineGet(tenants: Command): void {
   defineAction(
-    tenants.command('get <name>').description('show a tenant with its limits and storage use'),
+    tenants
+      .command('get <name>')
+      .description('show a tenant with its limits and storage use')
+      .option('--fresh', 'query its members for the current size and revision'),
     'quorate tenants get acme',
-    async (connection, name: string) => {
-      const tenant = await requestJson(adminEndpoint(connection), 'GET', tenantPath(name));
+    async (connection, name: string, { fresh }: { readonly fresh?: true }) => {
+      const path = tenantPath(name) + (fresh ? '?fresh=true' : '');
+      const tenant = await requestJson(adminEndpoint(connection), 'GET', path);
       const rows = Object.entries(tenant).map(([field, value]) => [
         // The API's name could be taken for the revision of the data, which is in `usage`.
         field === 'revision' ? 'settings_revision' : field,
@@ -106,10 +111,11 @@ export function defineUsage(tenants: Command): void {
         emptyIsDefault('--from'),
       )
       .option('--to <day>', 'last day to include', emptyIsDefault('--to'))
+      .option('--fresh', 'first collect the unreported usage, which wakes every tenant')
       .option('--csv', 'print CSV'),
     'quorate tenants usage --from 2026-12-01 --to 2026-12-31 --csv',
-    async (connection, { csv, from, to }: UsageFlags) => {
-      const days = { ...(from && { from }), ...(to && { to }) };
+    async (connection, { csv, fresh, from, to }: UsageFlags) => {
+      const days = { ...(from && { from }), ...(to && { to }), ...(fresh && { fresh: 'true' }) };
       if (csv) return printCsv(connection, days);
       const items = await listAll(connection, '/admin/usage', days);
       if (items.length === 0) console.error('no usage was recorded for these days (UTC)');

@@ -72,6 +72,11 @@ export interface CountedUse extends Pick<TenantUsage, 'id' | 'name' | 'bytes'> {
   readonly days: readonly CountedDay[];
 }
 
+/** A member's response to `memberPaths.currentUse`. */
+export interface CurrentUse extends CountedUse {
+  readonly revision: number;
+}
+
 /** A member's one kind of message to the registry. It has the tenant's state, the member's counters, or both. */
 export type MemberReport = (CountedUse | (TenantUsage & Partial<CountedUse>)) & {
   /** The report is only a reminder, and is not needed if the leader in this slot has just reported. */
@@ -79,6 +84,18 @@ export type MemberReport = (CountedUse | (TenantUsage & Partial<CountedUse>)) & 
 };
 
 export const usageEveryMs = 3_600_000;
+/** Nightly reports are spread over this time after midnight. */
+export const nightMs = 5 * 3_600_000;
+/** A day's usage has arrived this long after its end, which leaves an hour for retries. */
+export const dayOpenMs = nightMs + 3_600_000;
+
+/**
+ * Whether a registered tenant reports a change only once between two snapshots, instead of every hour. Each round of
+ * backups then wakes the idle tenants, in case the registry has lost that report, which frequent rounds cannot afford.
+ */
+export const reportsOnce = (backupEveryMs: number | 'off') =>
+  backupEveryMs === 'off' || backupEveryMs > usageEveryMs;
+
 /** A smaller relative change is stored only with the hourly report. */
 const changeMin = 0.1;
 export const nearlyFull = 0.9;

@@ -20,8 +20,8 @@ import { type ControlContext, readRow } from '../registry.ts';
 import { readRegistryHealth, registryAttention } from '../registry-attention.ts';
 import { type Alert, alertSchema, type Reason, type Subject } from '../rows/alerts.ts';
 import { readAnyRecord } from '../rows/implicit.ts';
-import { withUsage } from '../usage/reports.ts';
 import { builtInTokens } from '../usage/tokens.ts';
+import { withUsage } from '../with-usage.ts';
 import { deliver } from './webhook.ts';
 
 const retryWindowMs = 3 * dayMs;

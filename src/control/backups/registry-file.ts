@@ -41,7 +41,7 @@ export interface RegistryHeader {
   readonly jurisdictions: readonly Jurisdiction[];
   /** The keys of the first tenants whose rows were invalid, and which are therefore left out. */
   readonly unreadable?: readonly string[] | undefined;
-  /** Secrets as JSON, encrypted for the deployment's id, in base64. Absent without BACKUP_SECRET. */
+  /** Secrets as JSON, encrypted for the deployment's id, in base64. Absent without a secret (tokens.ts). */
   readonly secrets?: string | undefined;
 }
 

@@ -17,7 +17,7 @@ import { withTimeout } from '../../group/deadline.ts';
 import type { ControlEnv } from '../env.ts';
 import { callMs, hasTime, withOwnDeadline } from '../jobs/budget.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
-import { type ControlContext, readRow } from '../registry.ts';
+import { type ControlContext, readRow, withPrefetched } from '../registry.ts';
 import { type Destination, destinationFor, scheduleOf } from './storage.ts';
 
 const requestKey = 'backup-request';
@@ -40,6 +40,9 @@ export async function readRequest(context: ControlContext): Promise<BackupReques
   const row = await readRow(context, requestKey);
   return parseOrLog(row, (stored) => parseRow(requestSchema, stored)) ?? null;
 }
+
+/** Reads the last request once, for the folders that are pruned right now. */
+export const withLastRequest = (context: ControlContext) => withPrefetched(context, [requestKey]);
 
 /** The retention of one step of a round. */
 export class Retention {

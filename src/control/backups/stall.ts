@@ -11,7 +11,7 @@ import { backoffMs, type Job } from '../jobs/job.ts';
 import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, commit, readRow } from '../registry.ts';
 import { registryRef } from './registry-save.ts';
-import { reportFailure } from './tenant.ts';
+import { reportFailure } from './status.ts';
 
 export const stallKey = 'backup-pass';
 

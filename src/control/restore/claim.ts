@@ -5,6 +5,7 @@
  */
 
 import type { TenantId } from '../../common/protocol/member.ts';
+import { reportsOnce } from '../../common/reports/usage.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { groupStatus, witnessesOf } from '../../group/status.ts';
@@ -92,7 +93,8 @@ export class TenantClaim {
     if (!record || !this.progress.row.vacated?.hadRecord) {
       await dropRecord(this.context, holder);
       // The placeholder has kept the tenant's reports from their row, and the next one may follow the next round.
-      if (configOf(this.base.env).reportsOnce || (await isReachedByName(this.context, name)))
+      const { backupEveryMs } = configOf(this.base.env);
+      if (reportsOnce(backupEveryMs) || (await isReachedByName(this.context, name)))
         await relistImplicit(this.context, name);
       return this.unretireName(name);
     }

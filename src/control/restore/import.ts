@@ -5,6 +5,7 @@
  */
 
 import { base64Decode } from '@bufbuild/protobuf/wire';
+import { keysName } from '../../backup/keys.ts';
 import { defaultTenant, systemTenant, type TenantId } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
@@ -59,7 +60,10 @@ export async function importSecrets(context: ControlContext, { source }: Restore
   if (file === undefined || source.deployment === undefined) return;
   const header = await readHeader(openFile(context.env, file), file);
   const secrets = await secretsIn(context.env, source.deployment, header);
-  if (secrets === null) throw new Error(`${spelled('BACKUP_SECRET')} is no longer set`);
+  if (secrets === null)
+    throw new Error(
+      `the secret of the backup's tokens is no longer set; set ${spelled('BACKUP_SECRET')} or ${keysName} again`,
+    );
   for (const [key, text] of secrets.signingKeys) await addSigningKey(context, key, text);
   for (const value of decodeTokens(base64Decode(secrets.operatorTokens)))
     await submit(context, systemTenant, prepareTenantChange({ case: 'createToken', value }));

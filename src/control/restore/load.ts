@@ -9,7 +9,7 @@ import { revisionFloor, revisionsPerMs } from '../../common/keys/revision-floor.
 import type { TenantId } from '../../common/protocol/member.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { type SendResult, sendSnapshot } from '../../group/snapshot/write.ts';
-import { decryptTokens, encryptedTokensIn, secretOf } from '../backups/tokens.ts';
+import { decryptTokens, encryptedTokensIn } from '../backups/tokens.ts';
 import type { ControlEnv } from '../env.ts';
 import type { Transfer } from '../rows/tenant-restore.ts';
 import type { UsableBackup } from './choice.ts';
@@ -30,7 +30,7 @@ export interface LoadSpec {
 
 export type LoadResult =
   | Exclude<SendResult<Transfer>, { kind: 'done' }>
-  /** `tokens` is null if the backup has none that BACKUP_SECRET decrypts. */
+  /** `tokens` is null if the backup has none that this deployment can decrypt. */
   | (Extract<SendResult<Transfer>, { kind: 'done' }> & { readonly tokens: number | null });
 
 /**
@@ -109,8 +109,7 @@ export async function tokensIn(env: ControlEnv, id: TenantId, { files, chain }: 
 }
 
 async function decrypt(env: ControlEnv, id: TenantId, encrypted: readonly Uint8Array[]) {
-  const secret = await secretOf(env);
-  const found = secret && encrypted.length > 0 ? await decryptTokens(secret, id, encrypted) : null;
+  const found = encrypted.length > 0 ? await decryptTokens(env, id, encrypted) : null;
   return Array.isArray(found) ? found : null;
 }
 

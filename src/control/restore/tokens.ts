@@ -1,6 +1,7 @@
-/** Adds a tenant's API tokens after it was restored without them, because BACKUP_SECRET was not set. */
+/** Adds a tenant's API tokens after it was restored without them, because their secret was not set. */
 
 import { BadSnapshot } from '../../backup/format.ts';
+import { keysName } from '../../backup/keys.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
 import { prepareTenantChange } from '../../group/prepare.ts';
 import { withOwnDeadline } from '../jobs/budget.ts';
@@ -16,7 +17,7 @@ import { lossNote } from './report.ts';
 
 export const noTokensNote = () =>
   lossNote(
-    `its backup has no tokens for this ${spelled('BACKUP_SECRET')}, so they will have to be reissued`,
+    `its backup has no tokens that ${keysName} or ${spelled('BACKUP_SECRET')} decrypts, so they will have to be reissued`,
   );
 
 /**

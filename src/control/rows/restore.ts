@@ -25,7 +25,7 @@ export interface RestoreSource {
   readonly untilMs: number;
   /** From this time on, another deployment may have written to the tenants' directories. */
   readonly sharedFromMs: number;
-  /** The backup has secrets, and BACKUP_SECRET decrypts them. */
+  /** The backup has secrets, and this deployment can decrypt them. */
   readonly hasTokens: boolean;
   /** One of the warnings is about something that was backed up and cannot be restored. */
   readonly isIncomplete?: boolean;

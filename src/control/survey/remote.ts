@@ -16,7 +16,7 @@ import {
   RegistryError,
   readPage,
 } from '../registry.ts';
-import type { UsageContext } from '../usage/reports.ts';
+import type { UsageContext } from '../with-usage.ts';
 import { includesImplicit, keyRangeOf, pageMax } from './records.ts';
 import { type Survey, type SurveyQuery, surveyTenants } from './survey.ts';
 

@@ -3,7 +3,7 @@ import type { InvalidRow } from '../parse-row.ts';
 import type { Reason } from '../rows/alerts.ts';
 import type { Tenant } from '../rows/record.ts';
 import { RegionCheck } from '../usage/region-check.ts';
-import { type UsageContext, withUsage } from '../usage/reports.ts';
+import { type UsageContext, withUsage } from '../with-usage.ts';
 import { type Filter, keyRangeOf, matchesFilter, pagesOf } from './records.ts';
 
 /** After this many records, a survey that runs out of time returns what it has found instead of failing. */

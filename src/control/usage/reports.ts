@@ -26,14 +26,12 @@ import { startDeadline, withTimeout } from '../../group/deadline.ts';
 import { groupSize } from '../../group/env.ts';
 import { memberStub } from '../../group/post.ts';
 import { memberStatus } from '../../group/status.ts';
-import { missingFinalBackups } from '../backups/deleted.ts';
-import { backupStatusesOf, isUnsaved } from '../backups/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { placesByRegion } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
 import { withVoters } from '../members/manual.ts';
 import { withMove } from '../members/move.ts';
-import { nodeControlOf } from '../node-control.ts';
+import { ignoreInvalidRow } from '../parse-row.ts';
 import { hasReplicasIn } from '../placement.ts';
 import {
   type ControlContext,
@@ -52,18 +50,17 @@ import {
   parseRecord,
   placementOf,
   retiredKey,
-  type Tenant,
   type TenantRecord,
   usageKey,
 } from '../rows/record.ts';
 import { writeRecord } from '../rows/records.ts';
-import { lastReport, reportsOf } from '../rows/reports.ts';
+import { lastReport } from '../rows/reports.ts';
 import { usedKey } from '../rows/used.ts';
-import { attentionReasonsOf, reportedRegionRisk, reportedRegions } from './attention.ts';
-import { counterWrites, noWrites } from './daily.ts';
+import { attentionReasonsOf } from './attention.ts';
+import { counterWrites, noWrites, type UsageWrites } from './daily.ts';
 import { registryFindsLeader } from './leader-check.ts';
 import { relistImplicit } from './relist.ts';
-import { formatExpiringToken, hasNewToken, saveBuiltInTokens } from './tokens.ts';
+import { hasNewToken, saveBuiltInTokens } from './tokens.ts';
 
 const workMs = 10_000;
 const leaderQueryMs = 1_000;
@@ -85,9 +82,7 @@ export async function reportUsage(
   if (usage && unlessReportedBy && (await hasJustReported(env, usage, unlessReportedBy))) return;
   const context = { env, deadline: startDeadline(workMs, steadyMs()) };
   if (usage && id === systemTenant) return retryOnConflict(() => saveBuiltInTokens(context, usage));
-  const keys = [tenantKey(name), retiredKey(name)];
-  if (usage) keys.push(usageKey(name), implicitReportKey(name));
-  if (days.length > 0) keys.push(usedKey(id));
+  const keys = reportKeysOf(report);
   // A change of the tenant causes a report, so the two often conflict.
   let attempts = 0;
   await retryOnConflict(async () => {
@@ -110,6 +105,36 @@ export async function reportUsage(
     if (isFull && usage && days.length > 0) await saveReport(context, usage, true);
     throw error;
   });
+}
+
+/** The rows that storing the report usually reads. */
+export function reportKeysOf(report: MemberReport): string[] {
+  const { id, name, days = [] } = report;
+  const keys = [tenantKey(name), retiredKey(name)];
+  if ('atMs' in report) keys.push(usageKey(name), implicitReportKey(name));
+  return days.length > 0 ? [...keys, usedKey(id)] : keys;
+}
+
+/**
+ * Returns the writes that store the report, for a commit that other tenants share. Returns null if the report needs more,
+ * such as an alert or a change of the record, and has to go through `reportUsage`. Throws RegistryError.
+ */
+export async function sharedWritesOf(
+  context: ControlContext,
+  report: MemberReport,
+): Promise<UsageWrites | null> {
+  const { days = [], ...rest } = report;
+  const read: RowReader = (key) => readRow(context, key);
+  try {
+    const stored = await readStored(read, rest);
+    if (stored === null) return null;
+    const counters = await counterWrites(context, read, { ...rest, days });
+    const plan = 'atMs' in rest ? await planReport(context, stored, rest, true, counters) : null;
+    if (plan === null) return counters;
+    return plan.next === plan.record && !plan.hasAlerts ? plan.writes : null;
+  } catch (error) {
+    return ignoreInvalidRow(error);
+  }
 }
 
 /** Whether this report of a missing leader would cause a false alert. Throws RegistryError. */
@@ -142,11 +167,27 @@ export async function saveReport(
   writes = noWrites,
 ): Promise<boolean> {
   const stored = await readStored(read, sent);
-  const report = mayBeStale ? afterFollower(sent, stored?.previous) : sent;
-  if (stored === null || !isNews(report, stored.previous, mayBeStale)) return false;
+  const plan = stored && (await planReport(context, stored, sent, mayBeStale, writes));
+  if (plan === null) return false;
+  if (plan.next === plan.record) await commit(context, { ...plan.writes, drop: [] });
+  else await writeRecord(context, plan.record, plan.next, plan.writes);
+  return true;
+}
+
+/** Returns null if the report is not worth storing. The result's writes include `writes`. */
+async function planReport(
+  context: ControlContext,
+  stored: Stored,
+  sent: TenantUsage,
+  mayBeStale: boolean,
+  writes: UsageWrites,
+) {
+  const report = mayBeStale ? afterFollower(sent, stored.previous) : sent;
+  if (!isNews(report, stored.previous, mayBeStale)) return null;
   const change = await changeFor(context, stored, report);
   const { alerts, alerted } = newAlerts(context.env, stored, change);
-  if (!(await shouldStore(context, stored.previous, change, alerts.length > 0))) return false;
+  const hasAlerts = alerts.length > 0;
+  if (!(await shouldStore(context, stored.previous, change, hasAlerts))) return null;
 
   const { record, next, usage } = change;
   const put = [
@@ -160,9 +201,7 @@ export async function saveReport(
     ...writes.unchanged,
     ...(stored.registered ? [] : [[retiredKey(report.name), 0n] as const]),
   ] as const;
-  if (next === record) await commit(context, { unchanged, put, drop: [] });
-  else await writeRecord(context, record, next, { put, unchanged });
-  return true;
+  return { record, next, hasAlerts, writes: { unchanged, put } };
 }
 
 /** The row of a tenant's last report. `registered` is null for an implicit tenant. */
@@ -181,7 +220,10 @@ interface Change {
 }
 
 /** Returns null if the reporting tenant has lost its name. */
-async function readStored(read: RowReader, report: TenantUsage): Promise<Stored | null> {
+async function readStored(
+  read: RowReader,
+  report: Pick<TenantUsage, 'id' | 'name'>,
+): Promise<Stored | null> {
   const { id, name } = report;
   const registered = await read(tenantKey(name)).then((row) => row && parseRecord(row));
   if (registered ? registered.tenant.id !== id : !mayBeImplicit(report)) return null;
@@ -364,68 +406,11 @@ function withRepair(env: ControlEnv, record: TenantRecord, usage: TenantUsage): 
   return isOther ? { ...record, due: dueKey(dateMs(), id) } : record;
 }
 
-export interface UsageContext extends ControlContext {
-  /** The numbers of the nodes that are down, if the caller has checked. */
-  readonly unreachableNodes?: readonly number[];
-}
-
-/**
- * The records, which are in the order of their names, with what was last reported of each. A deleted
- * tenant has its last report in its record.
- */
-export async function withUsage(
-  context: UsageContext,
-  records: readonly TenantRecord[],
-  readReports = reportsOf,
-): Promise<Tenant[]> {
-  const undeleted = records.filter(({ stateBefore }) => stateBefore === null);
-  const found = await readReports(context, undeleted);
-  const backupStatuses = configOf(context.env).backupEvery
-    ? await backupStatusesOf(context, undeleted)
-    : null;
-  const unsaved = await missingFinalBackups(context, records);
-  const nowMs = dateMs();
-  return records.map((record) => {
-    const tenant = {
-      ...record.tenant,
-      ...(record.growsWithNodes && { grows_with_nodes: true as const }),
-    };
-    const reported = record.usage ?? found.get(tenant.id);
-    const usage = reported && withTokensInUse(reported);
-    const reasons = attentionReasonsOf(
-      context.env,
-      record,
-      usage,
-      nowMs,
-      unsaved.has(tenant.id) || isUnsaved(backupStatuses?.get(tenant.id)),
-      nodeControlOf(context.env)?.outageReasons(
-        context.env,
-        record,
-        usage,
-        context.unreachableNodes ?? [],
-      ),
-    );
-    const attention = reasons.length > 0 ? { attention: reasons } : {};
-    if (usage === undefined) return { ...tenant, ...attention };
-    const { atMs, members, bytes, revision } = usage;
-    const region_risk = reportedRegionRisk(record, usage);
-    const reported_at = new Date(atMs).toISOString();
-    return {
-      ...tenant,
-      members: [...members],
-      ...(usage.regions && { member_regions: reportedRegions(record, usage) }),
-      usage: { bytes, revision, reported_at },
-      ...attention,
-      ...(region_risk && { region_risk }),
-      ...(reasons.includes('token-expiring') && {
-        expiring_tokens: (usage.expiringTokens ?? []).map(formatExpiringToken),
-      }),
-    };
-  });
-}
-
 /** Adds the expiring tokens of an earlier report, and drops those that are revoked or unused. */
-function withTokensInUse(report: TenantUsage, earlier: TenantUsage | null = null): TenantUsage {
+export function withTokensInUse(
+  report: TenantUsage,
+  earlier: TenantUsage | null = null,
+): TenantUsage {
   const { expiringTokens: _used, revokedTokens: _revoked, ...rest } = report;
   const reports = earlier?.id === report.id ? [earlier, report] : [report];
   const expiringTokens = tokensInUse(reports, dateMs());

@@ -7,14 +7,13 @@
  * while the member is busy. So a crash loses at most a minute, or an eighth of an instance's requests.
  *
  * The rows travel with the member's reports (report-outbox.ts). They are due when the registry lacks an eighth of
- * the day's requests, and at the first save after the day's end, so a sleeping member needs no alarm. With
- * USAGE_REPORTS=daily, the registry must also lack 64 requests, and the rest is due in the following night.
+ * the day's requests and at least 64 of them. The rest is due in the following night.
  *
  * A row for each instance would add a quarter to the cost of a sparse read. So a tenant that nobody
- * has registered counts only a random sample of such instances, and reports them less often.
+ * has registered counts only a random sample of such instances.
  */
 import { systemTenant } from '../../common/protocol/member.ts';
-import type { CountedDay, CountedUse } from '../../common/reports/usage.ts';
+import { type CountedDay, type CountedUse, nightMs } from '../../common/reports/usage.ts';
 import { dayMs } from '../../common/util/parse-time.ts';
 import type { LocalMember } from '../local-member.ts';
 import type { Platform } from '../platform.ts';
@@ -25,10 +24,8 @@ const parts = 8;
 const sampleEvery = 4;
 /** This many requests of each day are counted exactly. */
 const exactRequests = 8;
-/** A sparse instance, or one that reports daily, waits until the registry lacks this many requests. */
+/** Fewer unreported requests wait for the nightly report. */
 const quietRequests = 64;
-/** Nightly reports are spread over this time after midnight. That leaves the longest backoff before 06:00. */
-const nightMs = 5 * 3_600_000;
 /** How long a purge waits for the registry to store the last counters. */
 export const lastReportMs = 1_000;
 const savedWithinMs = 60_000;
@@ -38,12 +35,11 @@ const pauseMs = 1_000;
 type Totals = Pick<CountedDay, 'requests' | 'rowsWritten' | 'awakeMs'>;
 
 interface Day extends CountedDay {
-  /** The part of `requests` that has been reported to the registry. */
-  readonly told: number;
   /**
-   * The alarm was set for this day's nightly report. The row stores this as a negative `told`.
+   * The part of `requests` that has been reported to the registry. The row stores it as a negative number, without
+   * which version 0.13.0 may not report the day at night.
    */
-  readonly isNightly: boolean;
+  readonly told: number;
 }
 
 /** The counters for one report. */
@@ -83,7 +79,8 @@ export class Meter {
   private savedAt: number;
   private updatedAt: number;
   private awakeMs = 0;
-  private isIdle: boolean;
+  /** A serializable read may wake the member without a turn. A day is complete only if that read is saved too. */
+  private isIdle = true;
   /** The stored rows. */
   private readonly days: Map<number, Day>;
   private isSaving = false;
@@ -97,8 +94,6 @@ export class Meter {
     const now = platform.now();
     this.savedAt = now;
     this.updatedAt = now;
-    // A serializable read may wake the member without a turn. A day is complete only if that read is saved too.
-    this.isIdle = platform.settings.reportsDaily;
     // The member may have counted some before it was reloaded.
     this.saved = this.totals;
     this.days = platform.reportUsage ? this.read() : new Map();
@@ -108,10 +103,26 @@ export class Meter {
   /** Returns the saved counters. The caller must send them. */
   takeReading(): Reading {
     this.hasNews = false;
+    return this.reading();
+  }
+
+  /** Returns all counters, after saving the newest. */
+  freshUse(): CountedUse {
+    if (this.name && this.member.counters.served > this.saved.requests) this.saveTotals();
+    return this.reading().use;
+  }
+
+  /** Whether a day that has ended is waiting for its nightly report. */
+  get hasFinishedDay(): boolean {
+    return [...this.days.keys()].some((day) => day < this.today);
+  }
+
+  /** Returns the saved counters, which stay due. */
+  reading(): Reading {
     const { tenant: id } = this.platform;
     const rows = [...this.days.values()];
     const finished = rows.filter(({ day }) => this.hasClosed || day < this.today);
-    const days = rows.map(({ told: _told, isNightly: _isNightly, ...counted }) => counted);
+    const days = rows.map(({ told: _told, ...counted }) => counted);
     return {
       // An implicit tenant may have become empty since it was metered.
       use: { id, name: this.name || id, bytes: this.member.stateBytes, days },
@@ -212,10 +223,8 @@ export class Meter {
     }
     const today = this.updatedDay(day, isSparse ? sampleEvery : 1);
     const untold = today.requests - today.told;
-    const isPast = [...this.days.values()].some((row) => row.day < day && !row.isNightly);
-    const isQuiet = (isSparse || today.isNightly) && untold < quietRequests;
-    const shouldReport =
-      isClosing || hasLostLeadership || isPast || (untold * parts >= today.requests && !isQuiet);
+    const isDue = untold >= quietRequests && untold * parts >= today.requests;
+    const shouldReport = isClosing || hasLostLeadership || isDue;
     if (today.requests > 0)
       this.save({ ...today, told: shouldReport ? today.requests : today.told });
     this.hasClosed = isClosing;
@@ -237,7 +246,6 @@ export class Meter {
     const known = this.days.get(day) ?? { day, life: this.platform.randomId(), ...none };
     return {
       ...known,
-      isNightly: this.platform.settings.reportsDaily,
       requests: known.requests + weight * (now.requests - saved.requests),
       rowsWritten: known.rowsWritten + weight * (now.rowsWritten - saved.rowsWritten),
       awakeMs: known.awakeMs + weight * (now.awakeMs - saved.awakeMs),
@@ -246,11 +254,9 @@ export class Meter {
 
   /** A row's random ID gives every instance the same time. */
   private planNightly(): void {
-    const times = [...this.days.values()]
-      .filter(({ isNightly }) => isNightly)
-      .map(
-        ({ day, life }) => (day + 1) * dayMs + (Number.parseInt(life.slice(0, 12), 16) % nightMs),
-      );
+    const times = [...this.days.values()].map(
+      ({ day, life }) => (day + 1) * dayMs + (Number.parseInt(life.slice(0, 12), 16) % nightMs),
+    );
     this.nightlyAt = times.length > 0 ? Math.min(...times) : null;
   }
 
@@ -268,7 +274,6 @@ export class Meter {
           rowsWritten,
           awakeMs,
           told: Math.max(told, -1 - told),
-          isNightly: told < 0,
         },
       ]),
     );
@@ -276,7 +281,7 @@ export class Meter {
 
   private save(today: Day): void {
     const { sql } = this.platform;
-    const { day, life, requests, rowsWritten, awakeMs, told, isNightly } = today;
+    const { day, life, requests, rowsWritten, awakeMs, told } = today;
     const { totals } = this;
     this.platform.transaction(() => {
       if (this.days.size === 0) sql.run(usedDayTable.create);
@@ -284,7 +289,7 @@ export class Meter {
         `INSERT INTO used_day VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (day) DO UPDATE SET
            life = excluded.life, requests = excluded.requests, rows_written = excluded.rows_written,
            awake_ms = excluded.awake_ms, told = excluded.told`,
-        ...[day, life, requests, rowsWritten, awakeMs, isNightly ? -1 - told : told],
+        ...[day, life, requests, rowsWritten, awakeMs, -1 - told],
       );
     });
     this.days.set(day, today);

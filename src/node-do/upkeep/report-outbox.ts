@@ -15,9 +15,8 @@ import type { Meter } from './meter.ts';
 
 /** Longer than an attempt may take. It doubles with each retry. */
 const retryFirstMs = 15_000;
+/** A longer wait would delay alerts. */
 const retryMaxMs = 600_000;
-/** With daily reports, every tenant that was active retries during an outage at night. */
-const dailyRetryMaxMs = 3_600_000;
 /** Enough to find a leader, and shorter than a search that fails. */
 const postponeMs = 3_000;
 
@@ -30,6 +29,10 @@ export interface Report {
    * This leader has opened no snapshot since the report. The row stores this as a negative term.
    */
   readonly isUnsaved: boolean;
+  /** The member's BACKUP_EVERY at the time. Version 0.13.0 omits it. */
+  readonly backupEveryMs?: number | 'off';
+  /** The registry has not had a report of these settings that is an hour newer than the first. */
+  readonly isEarly?: boolean;
 }
 
 interface SentReport extends Report {
@@ -94,7 +97,7 @@ export class ReportOutbox {
     if (retry === undefined) return false;
     const leftMs = retry.at - this.platform.wallTime();
     // The clock may have been set back.
-    return leftMs <= 0 || leftMs > 2 * this.waitMaxMs;
+    return leftMs <= 0 || leftMs > 2 * retryMaxMs;
   }
 
   /** Sets the time at which a retry is due. */
@@ -133,6 +136,11 @@ export class ReportOutbox {
         if (hasWork && !this.member.isStopped) this.member.runEmptyTurn();
       })
       .catch(() => {});
+  }
+
+  /** Remembers a report that has reached the registry without being sent from here. */
+  noteStored(report: Report): void {
+    this.sent = report;
   }
 
   noteSnapshot(): void {
@@ -174,13 +182,9 @@ export class ReportOutbox {
     return meter.takeReading();
   }
 
-  private get waitMaxMs(): number {
-    return this.platform.settings.reportsDaily ? dailyRetryMaxMs : retryMaxMs;
-  }
-
   /** Up to half of a longer wait is skipped at random, so that tenants that failed together retry apart. */
   private retryAfter(wantedMs: number) {
-    const waitMs = Math.min(this.waitMaxMs, Math.max(retryFirstMs, wantedMs));
+    const waitMs = Math.min(retryMaxMs, Math.max(retryFirstMs, wantedMs));
     const skippedMs = waitMs < 2 * retryFirstMs ? 0 : (this.platform.random() * waitMs) / 2;
     return { at: Math.round(this.platform.wallTime() + waitMs - skippedMs), waitMs };
   }

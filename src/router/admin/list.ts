@@ -1,10 +1,11 @@
 /**
  * GET /admin/tenants and /admin/tenants/{name}. The data comes from the registry, so no tenant is
- * contacted, except to learn its regions, or with `Prefer: discover` if the registry does not know it yet.
+ * contacted, except to learn its regions, with `fresh`, or with `Prefer: discover` if the registry does not know it yet.
  */
 
 import { defaultTenant, systemTenant } from '../../common/protocol/member.ts';
 import { tenantStates } from '../../common/protocol/responses/tenant.ts';
+import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { withOwnDeadline } from '../../control/jobs/budget.ts';
 import { nodeControlOf } from '../../control/node-control.ts';
@@ -25,9 +26,10 @@ import { surveyNearRegistry } from '../../control/survey/remote.ts';
 import { regionCheckFor } from '../../control/survey/survey.ts';
 import { currentRecord } from '../../control/tenants/current.ts';
 import { noSuchTenant } from '../../control/tenants/errors.ts';
+import { currentUseOf } from '../../control/usage/collect.ts';
 import type { RegionCheck } from '../../control/usage/region-check.ts';
-import { type UsageContext, withUsage } from '../../control/usage/reports.ts';
 import { builtInTokens } from '../../control/usage/tokens.ts';
+import { type UsageContext, withUsage } from '../../control/with-usage.ts';
 import { remainingMs, withTimeout } from '../../group/deadline.ts';
 import { regionRiskOf } from '../../group/region-risk.ts';
 import { groupStatus } from '../../group/status.ts';
@@ -77,11 +79,26 @@ async function withUnreachableNodes(call: Call): Promise<Call & UsageContext> {
   );
 }
 
-export async function readTenant(call: Call, name: string): Promise<Response> {
+export const tenantQuery = { fresh: flag, timeout };
+
+export async function readTenant(call: Call, name: string, isFresh: boolean): Promise<Response> {
   const record = await currentRecord(call, name);
   if (record === null) throw noSuchTenant(call.env, name);
   const [tenant] = await withUsage(await withUnreachableNodes(call), [record]);
-  return tenantResponse(tenant as Tenant);
+  return tenantResponse(
+    isFresh ? await withFreshUsage(call, tenant as Tenant) : (tenant as Tenant),
+  );
+}
+
+async function withFreshUsage({ env }: Call, tenant: Tenant): Promise<Tenant> {
+  const { members, isComplete } = await currentUseOf(env, tenant.id);
+  const [newest] = members;
+  const reported_at = new Date(dateMs()).toISOString();
+  const usage = newest && { bytes: newest.bytes, revision: newest.revision, reported_at };
+  const outdated =
+    'The usage may be outdated, because a member did not respond or runs an older version.';
+  const warning = [tenant.warning, !isComplete && outdated].filter(Boolean).join(' ');
+  return { ...tenant, ...(usage && { usage }), ...(warning && { warning }) };
 }
 
 /**

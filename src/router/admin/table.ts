@@ -29,7 +29,7 @@ import {
   serveDrillStart,
 } from './drills.ts';
 import { jobsQuery, serveJobs } from './jobs.ts';
-import { listTenants, readTenant, tenantsQuery } from './list.ts';
+import { listTenants, readTenant, tenantQuery, tenantsQuery } from './list.ts';
 import { listNodes } from './nodes.ts';
 import { listOldKeys, oldValuesBody, readOldValue, readOldValues } from './old-kv.ts';
 import {
@@ -89,8 +89,9 @@ export const adminRoutes: readonly Route[] = [
     serve: ({ call, query }) => listTenants(call, query),
   }),
   route('GET', '/admin/tenants/{name}', 'tenants:read', {
+    query: tenantQuery,
     responses: { 200: tenant },
-    serve: ({ call, pathParam }) => readTenant(call, tenantNameOf(pathParam)),
+    serve: ({ call, pathParam, query }) => readTenant(call, tenantNameOf(pathParam), query.fresh),
   }),
   route('PUT', '/admin/tenants/{name}', 'tenants:write', {
     timeoutMs: creationMs,

@@ -1,10 +1,12 @@
 /**
  * GET /admin/usage: each tenant's daily usage. The data comes from the registry, so no tenant is
- * contacted.
+ * contacted. With `fresh`, the first pages bring that data up to date, and may have no items.
  */
 
 import { usageDaysMax } from '../../common/protocol/limits.ts';
+import type { TenantId } from '../../common/protocol/member.ts';
 import { type Admin, dailyUsage } from '../../common/protocol/responses/admin.ts';
+import { dayOpenMs } from '../../common/reports/usage.ts';
 import { dateMs } from '../../common/runtime/clock.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { spelled } from '../../common/settings/variable-names.ts';
@@ -14,10 +16,16 @@ import { keyAfter, prefixEnd, type Row, readRows } from '../../control/registry.
 import { parseUsageHistory, usedKey } from '../../control/rows/used.ts';
 import { dayOf } from '../../control/usage/daily.ts';
 import { formatDay, itemsOf } from '../../control/usage/days.ts';
+import {
+  isRefreshPosition,
+  type Refreshed,
+  refreshTenant,
+  refreshTenants,
+} from '../../control/usage/refresh.ts';
 import { prefers } from '../http/accept.ts';
 import { type Call, json } from '../routing/call.ts';
 import { nextLink } from '../routing/next-link.ts';
-import { choice, param, type QueryOf, timeout } from '../routing/params.ts';
+import { choice, flag, param, type QueryOf, timeout } from '../routing/params.ts';
 import { Refusal } from '../routing/problems.ts';
 import { invalidField } from './invalid-rows.ts';
 
@@ -37,18 +45,23 @@ const day = param(
   'a day in UTC, like 2026-12-21, today or yesterday',
 );
 
-const tenantId = (expected: string) =>
-  param({ type: 'string' }, (text) => (/^[a-z0-9_-]{1,63}$/.test(text) ? text : null), expected);
+const idPattern = /^[a-z0-9_-]{1,63}$/;
 
 export const usageQuery = {
   from: day,
   to: day,
-  id: tenantId('a tenant ID'),
+  id: param({ type: 'string' }, (text) => (idPattern.test(text) ? text : null), 'a tenant ID'),
   as: choice('json', 'csv'),
-  cursor: tenantId('the next_cursor of the previous page'),
+  fresh: flag,
+  cursor: param(
+    { type: 'string' },
+    (text) => (idPattern.test(text) || isRefreshPosition(text) ? text : null),
+    'the next_cursor of the previous page',
+  ),
   timeout,
 };
 
+type Query = QueryOf<typeof usageQuery>;
 type Item = Admin['usage']['items'][number];
 
 const idOf = ({ key }: Row) => key.slice(usedKey('').length);
@@ -57,7 +70,7 @@ const idOf = ({ key }: Row) => key.slice(usedKey('').length);
  * Returns usage sorted by tenant, then by day. `from` and `to` are inclusive UTC days, and default
  * to today.
  */
-export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): Promise<Response> {
+export async function readUsage(call: Call, query: Query): Promise<Response> {
   const today = dayOf(dateMs());
   const to = query.to ?? Math.max(today, query.from ?? today);
   const from = query.from ?? to;
@@ -73,12 +86,25 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
     deletedUntil = Math.max(deletedUntil, history.deletedUntil ?? -Infinity);
     return itemsOf(idOf(row), history, from, last);
   };
+  const { next, missed } = await refresh(call, query);
+  const unknown = `the usage of ${missed.join(', ')} may be incomplete, because a member did not respond or runs an older version`;
+  // A bill must not be short without anyone noticing, and programs that read CSV seldom read headers.
+  if (missed.length > 0 && isCsv(call, query.as))
+    throw new Refusal('not-ready', `${unknown}. Try again, or omit fresh`);
+  const firstOpenDay = dayOf(dateMs() - dayOpenMs);
   const withWarning = (response: Response) => {
-    if (from > deletedUntil) return response;
-    const warning = `usage before ${formatDay(deletedUntil + 1)} may be incomplete, because ${spelled('KEEP_USAGE_DAYS')} has shortened the history`;
-    response.headers.set('kv-warning', warning);
+    const warnings = [
+      from <= deletedUntil &&
+        `usage before ${formatDay(deletedUntil + 1)} may be incomplete, because ${spelled('KEEP_USAGE_DAYS')} has shortened the history`,
+      !query.fresh &&
+        to >= firstOpenDay &&
+        `usage from ${formatDay(Math.max(from, firstOpenDay))} on may be incomplete, because tenants report a day until 06:00 UTC on the next. To query them now, pass --fresh (fresh=true)`,
+      missed.length > 0 && unknown,
+    ].filter(Boolean);
+    if (warnings.length > 0) response.headers.set('kv-warning', warnings.join('; '));
     return response;
   };
+  if (next !== null) return withWarning(usageResponse(call, query.as, [], next));
   if (query.id !== null) {
     const rows = await readRows(call, usedKey(query.id), '', 1);
     return withWarning(usageResponse(call, query.as, rows.flatMap(itemsIn), null));
@@ -86,7 +112,7 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
   const tenantLimit = Math.min(tenantsMax, Math.floor(rowsMax / (to - from + 1)));
   const items: Item[] = [];
   const invalid: InvalidRow[] = [];
-  let cursor = query.cursor;
+  let cursor = isRefreshing(query) ? null : query.cursor;
   for (let left = tenantLimit; left > 0;) {
     const limit = Math.min(left, tenantsPerRead);
     const after = cursor === null ? usedKey('') : keyAfter(usedKey(cursor));
@@ -102,17 +128,28 @@ export async function readUsage(call: Call, query: QueryOf<typeof usageQuery>): 
   return withWarning(usageResponse(call, query.as, items, cursor, invalid));
 }
 
+const isRefreshing = ({ fresh, cursor }: Query) =>
+  cursor === null ? fresh : isRefreshPosition(cursor);
+
+async function refresh(call: Call, query: Query): Promise<Refreshed> {
+  if (!isRefreshing(query)) return { next: null, missed: [] };
+  if (query.id === null) return refreshTenants(call, query.cursor);
+  const isComplete = await refreshTenant(call.env, query.id as TenantId);
+  return { next: null, missed: isComplete ? [] : [query.id] };
+}
+
+const isCsv = (call: Call, as: Query['as']) =>
+  as === null ? prefers(call.request, 'text/csv', 'application/json') : as === 'csv';
+
 function usageResponse(
   call: Call,
-  as: 'json' | 'csv' | null,
+  as: Query['as'],
   items: readonly Item[],
   next_cursor: string | null,
   invalid: readonly InvalidRow[] = [],
 ): Response {
   const headers = { vary: 'accept', ...nextLink(call, next_cursor) };
-  const isCsv = prefers(call.request, 'text/csv', 'application/json');
-  if ((as ?? (isCsv ? 'csv' : 'json')) === 'json')
-    return json({ items, next_cursor, ...invalidField(invalid) }, headers);
+  if (!isCsv(call, as)) return json({ items, next_cursor, ...invalidField(invalid) }, headers);
   // CSV cannot report that a tenant is missing, and a bill must not omit one silently.
   if (invalid[0]) throw invalid[0];
   const names = Object.keys(dailyUsage.entries) as (keyof Item)[];

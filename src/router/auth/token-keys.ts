@@ -162,7 +162,8 @@ export async function verifyToken(
     return signedToken.claims as Claims;
   }
   // A restore may have added a key with this number.
-  if (!configOf(context.env).backupSecret || steadyMs() < cache().mayReadAt) return null;
+  const { backupSecret, backupKeys } = configOf(context.env);
+  if (!(backupSecret || backupKeys) || steadyMs() < cache().mayReadAt) return null;
   cache().mayReadAt = steadyMs() + readIntervalMs;
   await refresh(context, false);
   return (await isSignedBy(cache().keys.get(keyId) ?? null, signedToken))

@@ -39,6 +39,7 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   end: 'The end of the key range, exclusive',
   failed: 'Return only calls that have failed for good',
   failing: 'Return only jobs whose last attempt failed',
+  fresh: 'Query the members for their current usage, which wakes them',
   from: 'The first revision. `/v1/changes` also accepts a time, and `/admin/usage` takes a day. By default, a watch starts now',
   function: 'Return only the calls of this procedure or task',
   id: 'Select the tenant with this ID, which is never reused. With `function`, select a scheduled call',

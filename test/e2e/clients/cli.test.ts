@@ -549,7 +549,7 @@ describe('operators', () => {
     ]);
     expect((await run(['tenants', 'clone', 'acme', 'acme-then', '--at', then])).code).toBe(0);
     expect((await run(['get', 'plan', '--tenant', 'acme-then'])).out).toBe('pro');
-    const usage = ['tenants', 'usage'];
+    const usage = ['tenants', 'usage', '--fresh'];
     expect((await run(usage)).out).toMatch(/^\d{4}-\d\d-\d\d +acme +\d/m);
     expect((await run([...usage, '--csv'])).out).toMatch(/^day,name,id,.*\r\n[\d-]+,acme,acme,\d/);
     const backup = ['tenants', 'backup', file('backups'), '--keep', '1 daily', '--json'];

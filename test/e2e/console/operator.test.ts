@@ -73,7 +73,7 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
     for (let n = 0; n < 20; n++) await callApi('PUT', `/t/shop/v1/kv/orders/${n}`, n);
     const listed = (path: string, items: number) =>
       vi.waitUntil(async () => (await callApi('GET', path)).items.length >= items, slow);
-    await listed('/admin/usage', 2);
+    await listed('/admin/usage?fresh=true', 2);
     await listed('/admin/jobs?failing=1', 1);
     // The first round of backups starts at once, so the tenants have to exist before it.
     await restart('data', { ...alerts, ...backups });

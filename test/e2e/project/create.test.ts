@@ -163,7 +163,8 @@ it.for([
 
     const names = page.match(/(?<=secret put )QUORATE_\w+/g) ?? [];
     const secrets = Object.fromEntries(names.map((each) => [each, each]));
-    expect(names).toEqual(['QUORATE_API_TOKEN', 'QUORATE_BACKUP_SECRET', 'QUORATE_ALERT_URL']);
+    expect(names).toEqual(['QUORATE_API_TOKEN', 'QUORATE_BACKUP_KEYS', 'QUORATE_ALERT_URL']);
+    secrets.QUORATE_BACKUP_KEYS = Buffer.alloc(32, 1).toString('base64');
     const webhook = createServer((_, response) => response.end());
     await once(webhook.listen(0, '127.0.0.1'), 'listening');
     onTestFinished(() => void webhook.close());

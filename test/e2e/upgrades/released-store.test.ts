@@ -427,7 +427,10 @@ withEach(releases.slice(2))(
       expect(await list()).toEqual(before);
 
       const addedTo = async ({ id, day, requests }: Deployment['usage'][number]) => {
-        const { body } = await read('GET', `/admin/usage?id=${id}&from=${day}&to=${day}`);
+        const { body } = await read(
+          'GET',
+          `/admin/usage?id=${id}&from=${day}&to=${day}&fresh=true`,
+        );
         return Number((body as { items: typeof usage }).items[0]?.requests) - requests;
       };
       for (const item of usage) expect(await addedTo(item), item.id).toBeGreaterThanOrEqual(0);

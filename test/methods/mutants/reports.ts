@@ -1,4 +1,4 @@
-/** Bugs that let a round of backups skip a changed tenant if HOURLY_REPORTS is false. */
+/** Bugs that let a round of backups skip a changed tenant if it reports only once between backups. */
 import type { Mutant } from './mutant.ts';
 
 export const reportMutants: readonly Mutant[] = [
@@ -68,7 +68,7 @@ export const reportMutants: readonly Mutant[] = [
   {
     bug: 'without hourly reports, a round relies on reports alone',
     within: 'RoundStep.witnessesOf',
-    find: 'configOf(this.context.env).reportsOnce',
+    find: 'this.needsWitnesses',
     replace: 'false',
     foundBy: 'a round saves a change whose report is lost',
   },
@@ -82,7 +82,7 @@ export const reportMutants: readonly Mutant[] = [
   {
     bug: 'without hourly reports, a restore leaves a surviving tenant unlisted',
     within: 'TenantClaim.undo',
-    find: 'configOf(this.base.env).reportsOnce',
+    find: 'reportsOnce(backupEveryMs)',
     replace: 'false',
     foundBy: 'no round skips a tenant after a',
   },

@@ -146,14 +146,15 @@ describe('a group in workerd', () => {
     expect((await statusOf('halfway')).map(({ revision }) => revision)).toEqual([5, 5, 5]);
   });
 
-  it('has no alarm set once it is idle', async () => {
+  it('has no alarm before its nightly report once it is idle', async () => {
+    const midnight = new Date().setUTCHours(24, 0, 0, 0);
     await put('quiet', 'a', '1');
     await waitUntilIdle('quiet');
     for (const slot of [1, 2, 3]) {
       const alarm = await runInDurableObject(stubOf('quiet', slot), (_, state) =>
         state.storage.getAlarm(),
       );
-      expect(alarm).toBeNull();
+      expect(alarm ?? Infinity).toBeGreaterThanOrEqual(midnight);
     }
   });
 

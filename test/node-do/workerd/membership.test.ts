@@ -1,6 +1,6 @@
 /** Membership, snapshots and follower reads in the real runtime, through the REST API. */
 
-import { env, runDurableObjectAlarm, SELF } from 'cloudflare:test';
+import { env, runInDurableObject, SELF } from 'cloudflare:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import {
@@ -96,11 +96,15 @@ describe('a group in workerd', () => {
     expect(await setMembers('newcomer', [1, 2, 4])).toBe(200);
   });
 
-  it('has no alarm set while idle', { tags: 'long' }, async () => {
+  it('has no alarm before its nightly report while idle', { tags: 'long' }, async () => {
+    const midnight = new Date().setUTCHours(24, 0, 0, 0);
     await put('alarms', 'a', '1');
     for (const slot of [1, 2, 3]) {
       await eventually(async () => (await statusOf('alarms', slot)).atRest);
-      expect(await runDurableObjectAlarm(stubOf('alarms', slot))).toBe(false);
+      const alarm = await runInDurableObject(stubOf('alarms', slot), (_, state) =>
+        state.storage.getAlarm(),
+      );
+      expect(alarm ?? Infinity).toBeGreaterThanOrEqual(midnight);
     }
   });
 });

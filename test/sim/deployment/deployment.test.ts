@@ -31,8 +31,7 @@ test('a simulated deployment keeps its promises', { timeout: 900_000 }, async ()
     'session ok',
     'late request',
     'progress while slow',
-    'continuous usage',
-    'daily usage',
+    'usage',
     ...['create', 'move', 'restore', 'delete', 'purge'].map(
       (title) => `wake call during: ${title}`,
     ),
@@ -97,7 +96,6 @@ test.for([110, 150])('seed %i grows and shrinks a cluster', { tags: 'nightly' },
 test.for([
   [101, 'all nodes replaced behind a stale router'],
   [102, 'tenants opened after a creation in the EU'],
-  // Seed 103 sets HOURLY_REPORTS=false, with which a round would make up for the missing report.
   [183, 'last writes during a registry outage'],
   [104, 'removal of the only node of an implicit tenant'],
 ] as const)('seed %i: %s', { tags: 'nightly', timeout: 300_000 }, async ([seed, title]) => {
@@ -130,6 +128,15 @@ test.for([
 ])('with lost nodes: %s', { timeout: 300_000 }, async (title) => {
   expect(await check(Object.keys(losses).indexOf(title) + 1, 'nodes')).toContain(title);
 });
+
+test.for([3, 4, 5])(
+  'seed %i saves each write in its round',
+  { tags: 'nightly', timeout: 300_000 },
+  async (seed) => {
+    const events = ['change of BACKUP_EVERY', 'erasure during a round', 'usage'];
+    expect([...(await check(seed, 'rounds'))]).toEqual(expect.arrayContaining(events));
+  },
+);
 
 test('a seed always has the same trace', async () => {
   const [first, second]: [string[], string[]] = [[], []];

@@ -48,7 +48,6 @@ function rowsOf(machine: StateMachine, prefix: string) {
 export function checkReportedCommits(run: Run): void {
   const { fleet } = run;
   const { beforeEvent } = fleet;
-  if (fleet.vars.QUORATE_HOURLY_REPORTS === undefined) return;
   let [revision, reports, backups] = [1, new Map(), new Map()];
   fleet.beforeEvent = () => {
     beforeEvent();
@@ -98,8 +97,6 @@ export function reportsSetup(seed: number): Setup {
     vars: {
       MEMBERS: title === 'rollback of the registry' && seed % 3 === 0 && !hasNodes ? '1' : '3',
       OPEN_TENANTS: String(seed % 2 === 1),
-      USAGE_REPORTS: 'daily',
-      QUORATE_HOURLY_REPORTS: 'false',
     },
   };
 }

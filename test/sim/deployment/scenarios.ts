@@ -29,7 +29,12 @@ export const scenarios = {
     vars: { OPEN_TENANTS: 'false' },
     run: openTenants,
   },
-  'last writes during a registry outage': { ...unregistered, run: writeDuringOutage },
+  'last writes during a registry outage': {
+    ...unregistered,
+    // Rarer rounds query the members, which would make up for a missing report.
+    vars: { ...unregistered.vars, BACKUP_EVERY: '1h' },
+    run: writeDuringOutage,
+  },
   'removal of the only node of an implicit tenant': {
     ...unregistered,
     nodes: 3,
@@ -105,13 +110,13 @@ async function writeDuringOutage(run: Run): Promise<void> {
   await run.send('GET', '/admin/backups/status');
   await write();
   // A tenant is backed up unconditionally until a round begins two hours after its report.
-  await fleet.sleep(50 * hour);
+  await fleet.sleep(4 * hour);
   await during(run, wholeGroup(run, fleet.group(systemTenant)), async () => {
     await write();
     await fleet.sleep(run.random.pick([2, 20]) * minute);
     for (const group of fleet.groups.values()) group.evictIdle();
   });
-  await fleet.sleep(26 * hour);
+  await fleet.sleep(2 * hour);
   checkBackups(run);
 }
 

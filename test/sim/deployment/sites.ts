@@ -408,7 +408,6 @@ export class Sites extends Deployment {
       depth: () => instance.invocation.assumedDepth,
       runJobs: (health) => start(() => control.runJobs(health)),
       reportUsage: (usage) => run(() => control.reportUsage(usage)).catch(() => false),
-      isBackedUp: group.isBackedUp,
       reportUnresponsiveVoter: (name, isDamaged = false) => {
         if (isDamaged) this.onDamageReport(group, instance.slot);
         start(() => control.reportUnresponsiveVoter(id, name, isDamaged));

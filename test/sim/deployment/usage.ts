@@ -34,7 +34,7 @@ export async function checkUsage(run: Run): Promise<void> {
     run.log(`usage: ${id} has ${counted} of at most ${most} requests`);
     if (counted > most)
       throw new Violation(`usage was counted twice: ${id} has ${counted} of ${most} requests`);
-    if (counted > 0) run.events.add(`${fleet.vars.USAGE_REPORTS} usage`);
+    if (counted > 0) run.events.add('usage');
   }
 }
 
@@ -46,7 +46,7 @@ function checkNightlyReports({ fleet }: Run, id: string): void {
     const sql = group.sql(slot);
     if (sql.unreadable !== null || isKnownAsDamaged(group, slot) || !sql.first(usedDayTable.find))
       continue;
-    if (sql.first('SELECT 1 FROM used_day WHERE told < 0 AND day < ?', today))
+    if (sql.first('SELECT 1 FROM used_day WHERE day < ?', today))
       throw new Violation(`a day's usage was not reported by 06:00: ${id}/${slot}`);
   }
 }

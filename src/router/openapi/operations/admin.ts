@@ -156,7 +156,7 @@ export const adminOperations: Operations = {
     },
   },
   'GET /admin/usage': {
-    text: 'Get daily usage. Returns the billable usage of each tenant for each day in UTC. The header `KV-Warning` is set if `KEEP_USAGE_DAYS` may have deleted some of these days.',
+    text: 'Get daily usage. Returns the billable usage of each tenant for each day in UTC. The header `KV-Warning` is set if some of these days may be incomplete. With `fresh`, the first pages may be empty, so follow `next_cursor` to the end.',
     path: '/admin/usage?from=2026-12-21&to=2026-12-21',
     response: {
       items: [
