@@ -38,38 +38,39 @@ async function runsOfPage(tenant: VirtualTenant, meanwhile: Meanwhile) {
 }
 
 for (const [title, meanwhile] of Object.entries<Meanwhile>({
-  'a record that enters the result': (db) => db.put('lots/b', lot('a', '2022')),
-  'a new record in the result': (db) => db.put('lots/new', lot('a', '2021')),
-  'a record that leaves the result': (db) => db.put('lots/a2', lot('b')),
-  'a change of a field that is no column': (db) => db.put('lots/a3', { ...lot('a', '2023'), x: 1 }),
-  'a deleted record': (db) => db.delete('lots/a3'),
-  'a deleted record that ended the page': (db) => db.delete('lots/a4'),
-  'an expired record': (_, tenant) => tenant.sleep(61_000),
-  'a compaction': (_, tenant) => compact(tenant),
-  'a history of over 10,000 changes': (db) => load(db, 10_001, () => ({}), 'noise/'),
+  'a record that enters the result conflicts': (db) => db.put('lots/b', lot('a', '2022')),
+  'a new record in the result conflicts': (db) => db.put('lots/new', lot('a', '2021')),
+  'a record that leaves the result conflicts': (db) => db.put('lots/a2', lot('b')),
+  'a change of a field that is no column conflicts': (db) =>
+    db.put('lots/a3', { ...lot('a', '2023'), x: 1 }),
+  'a deleted record conflicts': (db) => db.delete('lots/a3'),
+  'a deleted record that ended the page conflicts': (db) => db.delete('lots/a4'),
+  'an expired record conflicts': (_, tenant) => tenant.sleep(61_000),
+  'a compaction conflicts': (_, tenant) => compact(tenant),
+  'a history of over 10,000 changes conflicts': (db) => load(db, 10_001, () => ({}), 'noise/'),
 }))
-  virtual(`${title} conflicts with a query`, async (tenant) => {
+  virtual(title, async (tenant) => {
     expect(await runsOfPage(tenant, meanwhile)).toBe(2);
   });
 
 for (const [title, meanwhile] of Object.entries<Meanwhile>({
-  'another SKU': async (db) => [
+  'another SKU causes no conflict': async (db) => [
     await db.put('lots/c', lot('c', '2022')),
     await db.delete('lots/b'),
   ],
-  'a record outside a range': (db) => db.put('lots/new', lot('a', '2022', 0)),
-  'a record before the cursor': (db) => db.delete('lots/a0'),
-  'a record beyond the page': (db) => db.put('lots/a5', lot('a', '2030')),
-  'a deeper key': (db) => db.put('lots/a2/note', 'text'),
-  'a record that came and went': async (db) => [
+  'a record outside a range causes no conflict': (db) => db.put('lots/new', lot('a', '2022', 0)),
+  'a record before the cursor causes no conflict': (db) => db.delete('lots/a0'),
+  'a record beyond the page causes no conflict': (db) => db.put('lots/a5', lot('a', '2030')),
+  'a deeper key causes no conflict': (db) => db.put('lots/a2/note', 'text'),
+  'a record that came and went causes no conflict': async (db) => [
     await db.put('lots/x', lot('a', '2022')),
     await db.delete('lots/x'),
   ],
-  'a new leader': async (_, tenant) => {
+  'a new leader causes no conflict': async (_, tenant) => {
     for (const to of [2, 3]) await api(tenant, 'POST', '/v1/leader', { to });
   },
 }))
-  virtual(`${title} causes no conflict with a query`, async (tenant) => {
+  virtual(title, async (tenant) => {
     expect(await runsOfPage(tenant, meanwhile)).toBe(1);
   });
 

@@ -393,7 +393,7 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a procedure fails because of a pending write',
-    within: 'ProcedureService.run',
+    within: 'ProcedureService.conclude',
     find: "mayCommit ? 'conflict' : next",
     replace: 'next',
     foundBy: 'a write that is only pending',
