@@ -3,6 +3,7 @@
  *
  * All tabs share this state in localStorage:
  *   customer             the ID of the customer who is signed in
+ *   new-key              the key of a new account, until the customer has saved it or is signed out
  *   CUSTOMER/payment/ID  the amount of a payment whose outcome is unknown
  *   CUSTOMER/receipt     the outcome of the last payment
  */
@@ -10,6 +11,7 @@ import { connect } from 'quorate/client';
 
 const $ = (id) => document.getElementById(id);
 const say = (text) => ($('message').textContent = text);
+const credits = (amount) => `${amount} ${amount === 1 ? 'credit' : 'credits'}`;
 const keysOf = (prefix) => Object.keys(localStorage).filter((key) => key.startsWith(prefix));
 const unsettledKey = () => keysOf(`${customer}/payment/`)[0];
 
@@ -19,35 +21,40 @@ const suspended = 'This account is suspended.';
 let customer;
 let stopFollowing;
 
-/** Returns null if the response is lost. */
-const send = (method, path, body, headers) =>
-  fetch(path, { method, headers, body: JSON.stringify(body) }).catch(() => null);
+/** Returns null if the response is lost, or takes too long. */
+function send(method, path, body, headers) {
+  const signal = AbortSignal.timeout(30_000);
+  return fetch(path, { method, headers, body: JSON.stringify(body), signal }).catch(() => null);
+}
 
 /** Shows the shared state, which another tab may have changed. */
 function render() {
   if (customer !== localStorage.getItem('customer')) {
     customer = localStorage.getItem('customer');
     stopFollowing?.();
-    $('sign-up').hidden = Boolean(customer);
+    $('entrance').hidden = Boolean(customer);
     $('sign-out').hidden = !customer;
     $('account').hidden = $('stale').hidden = true;
-    for (const id of ['owner', 'balance', 'new-key', 'message']) $(id).textContent = '';
+    for (const id of ['owner', 'balance', 'message']) $(id).textContent = '';
     for (const form of document.forms) form.reset();
     $('export').search = `customer=${customer}`;
     stopFollowing = customer ? followBalance(customer) : undefined;
   }
+  $('new-key').textContent = localStorage.getItem('new-key');
+  $('unsaved').hidden = !$('new-key').textContent;
   const key = unsettledKey();
   // "Try again" must not stay beside a payment that another attempt has settled.
   if (!key && !$('unsettled').hidden) say('');
   $('pay').elements.fields.disabled = Boolean(key);
   $('unsettled').hidden = !key;
-  $('unsettled-amount').textContent = key ? localStorage.getItem(key) : '';
+  $('unsettled-amount').textContent = key ? credits(Number(localStorage.getItem(key))) : '';
   $('receipt').textContent = key ? '' : localStorage.getItem(`${customer}/receipt`);
 }
 
 /** Returns to the sign-in form, unless somebody else has signed in since. */
 function leave(id, message = 'Your session has ended. Sign in again.') {
-  if (localStorage.getItem('customer') === id) localStorage.removeItem('customer');
+  if (localStorage.getItem('customer') === id)
+    for (const key of ['customer', 'new-key']) localStorage.removeItem(key);
   render();
   if (!customer) say(message);
 }
@@ -60,7 +67,8 @@ function followBalance(id) {
     if (!error && $('message').textContent === suspended) say('');
     // A live value keeps its items during an outage, and loses them only if a read is refused.
     if (items.length > 0) showAccount(items);
-    else if (error?.status === 401 || error?.code === 'tenant-not-found') leave(id);
+    else if (error?.code === 'tenant-not-found') leave(id, 'This account has been deleted.');
+    else if (error?.status === 401) leave(id);
     else if (error?.code === 'tenant-suspended') say(suspended);
   });
 }
@@ -68,7 +76,7 @@ function followBalance(id) {
 function showAccount(items) {
   const account = Object.fromEntries(items.map(({ key, value }) => [key, JSON.parse(value)]));
   $('owner').textContent = account['account/profile']?.name;
-  $('balance').textContent = account['account/credits'];
+  $('balance').textContent = credits(account['account/credits']);
   $('account').hidden = false;
 }
 
@@ -81,10 +89,10 @@ async function settle(key) {
   // Another attempt may have settled the payment in the meantime.
   if (localStorage.getItem(key) === null) return render();
   const receipt = {
-    200: `Paid ${amount} credits.`,
-    201: `Paid ${amount} credits.`,
+    200: `Paid ${credits(amount)}.`,
+    201: `Paid ${credits(amount)}.`,
     400: `Not paid: ${amount} is not a valid amount.`,
-    402: `Not paid: you have fewer than ${amount} credits.`,
+    402: `Not paid: your balance does not cover ${credits(amount)}.`,
   }[response?.status];
   // Any other response, even a 401, leaves open whether an earlier attempt was charged.
   if (!receipt) return showFailure(payer, response);
@@ -100,6 +108,12 @@ function showFailure(id, response) {
   else say('The service did not confirm your request. Try again.');
 }
 
+/** The form is disabled while a payment is unsettled, and so loses the focus. */
+function refocus() {
+  if (document.activeElement.matches('body, :disabled, [hidden] *'))
+    (unsettledKey() ? $('retry') : $('pay').elements.amount).focus();
+}
+
 $('pay').onsubmit = (event) => {
   event.preventDefault();
   if (unsettledKey()) return render();
@@ -108,42 +122,82 @@ $('pay').onsubmit = (event) => {
   localStorage.setItem(key, $('pay').elements.amount.valueAsNumber);
   $('pay').reset();
   render();
-  settle(key);
+  settle(key).then(refocus);
 };
 
-$('retry').onclick = () => (unsettledKey() ? settle(unsettledKey()) : render());
+$('retry').onclick = () => (unsettledKey() ? settle(unsettledKey()).then(refocus) : render());
 
-/** The browser does not keep the account key, because the next person could sign in with it. */
+/** `refusals` has the message for each status that the customer can correct. */
+async function enter(form, path, body, headers, refusals) {
+  // The late response to a second click could sign the customer in again after a sign-out.
+  form.elements.enter.disabled = true;
+  say('Signing in…');
+  const response = await send('POST', path, body, headers);
+  const account = response?.ok && (await response.json().catch(() => null));
+  form.elements.enter.disabled = false;
+  if (account) localStorage.setItem('customer', account.id);
+  else if (refusals[response?.status]) say(refusals[response.status]);
+  else showFailure(null, response);
+  return Boolean(account);
+}
+
+$('sign-in').onsubmit = async (event) => {
+  event.preventDefault();
+  const body = { accountKey: $('sign-in').elements.key.value.trim().toLowerCase() };
+  const unknown = 'No account has this key. Check it for typing errors.';
+  await enter($('sign-in'), '/signin', body, {}, { 400: unknown, 401: unknown });
+  render();
+};
+
+/** A retry sends the same key, and so creates no second account. Whoever changes the form gets a new one. */
+let signUpKey;
+$('sign-up').oninput = () => (signUpKey = undefined);
+
 $('sign-up').onsubmit = async (event) => {
   event.preventDefault();
-  const { name, invitation, key, enter } = $('sign-up').elements;
-  // A new key stays in the form, so that a retry finds the same account.
-  key.value = key.value.trim().toLowerCase() || crypto.randomUUID();
-  const body = { accountKey: key.value, name: name.value };
-  // The late response to a second click could sign the customer in again after a sign-out.
-  enter.disabled = true;
-  const response = await send('POST', '/signup', body, {
-    authorization: `Bearer ${invitation.value}`,
-  });
-  const account = response?.ok && (await response.json().catch(() => null));
-  enter.disabled = false;
-  if (response?.status === 401) return say('The invitation code is wrong.');
-  if (response?.status === 400) return say('The name or the account key is not valid.');
-  if (!account) return showFailure(null, response);
-  localStorage.setItem('customer', account.id);
+  const { name, invitation } = $('sign-up').elements;
+  signUpKey ??= crypto.randomUUID();
+  const body = { accountKey: signUpKey, name: name.value };
+  const headers = { authorization: `Bearer ${invitation.value}` };
+  const refusals = { 400: 'The name is not valid.', 401: 'The invitation code is wrong.' };
+  if (!(await enter($('sign-up'), '/signup', body, headers, refusals))) return;
+  localStorage.setItem('new-key', body.accountKey);
+  signUpKey = undefined;
   render();
-  $('new-key').textContent = `Save your account key to sign in again: ${body.accountKey}`;
+};
+
+$('saved').onclick = () => {
+  localStorage.removeItem('new-key');
+  render();
 };
 
 $('sign-out').onclick = async () => {
   const id = customer;
-  if ((await send('POST', '/signout'))?.ok) leave(id, 'You are signed out.');
-  else say('You are still signed in, because the service did not respond. Try again.');
+  const question = 'Sign out without saving your account key? You cannot sign in again without it.';
+  if (localStorage.getItem('new-key') && !confirm(question)) return;
+  say('Signing out…');
+  const response = await send('POST', '/my/signout');
+  if (response?.ok || response?.status === 401) leave(id, 'You are signed out.');
+  else say('You may still be signed in, because the service did not confirm it. Try again.');
+};
+
+$('export').onclick = async (event) => {
+  event.preventDefault();
+  const id = customer;
+  say('Exporting…');
+  const response = await send('GET', $('export').href);
+  const file = response?.ok && (await response.blob().catch(() => null));
+  if (!file) return showFailure(id, response);
+  say('');
+  const href = URL.createObjectURL(file);
+  Object.assign(document.createElement('a'), { href, download: 'account.json' }).click();
+  URL.revokeObjectURL(href);
 };
 
 $('erase').onclick = async () => {
   const id = customer;
   if (!confirm('Delete your account and its backups permanently?')) return;
+  say('Deleting…');
   const response = await send('DELETE', `/my/account?customer=${id}`);
   if (!response?.ok) return showFailure(id, response);
   for (const key of keysOf(`${id}/`)) localStorage.removeItem(key);

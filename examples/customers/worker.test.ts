@@ -40,6 +40,18 @@ it('creates one tenant near the customer, however often the sign-up is sent', as
   });
 });
 
+it('signs in only with the key of an existing account, and ends a session on the server', async () => {
+  const { id, accountKey, session } = await signUp();
+  expect(await statusOf('POST', '/signin', {}, { accountKey: crypto.randomUUID() })).toBe(401);
+  expect(await statusOf('POST', '/my/signout', session)).toBe(204);
+  expect([await pay(session, 1), await statusOf('GET', balancePath, session)]).toEqual([401, 401]);
+  const response = await send('POST', '/signin', {}, { accountKey });
+  expect(await response.json()).toEqual({ id });
+  expect(await pay({ cookie: response.headers.get('set-cookie')?.split(';')[0] ?? '' }, 1)).toBe(
+    201,
+  );
+});
+
 it('charges a valid payment once, and never overdraws', async () => {
   const { id: tenantId, session } = await signUp();
   for (const amount of [-5, 0, 1.5, '5', 2 ** 53]) expect(await pay(session, amount)).toBe(400);
@@ -117,6 +129,7 @@ it('erases a customer with the backups, and leaves the others alone', async () =
     .poll(() => statusOf('DELETE', '/my/account', ann.session), { timeout: 50_000 })
     .toBe(204);
   expect(await backups()).toEqual([false, true]);
+  expect(await statusOf('POST', '/signin', {}, { accountKey: ann.accountKey })).toBe(401);
   await signUp(ann.accountKey);
   expect([await pay(ann.session, 1), await pay(bob.session, 1)]).toEqual([401, 201]);
 });

@@ -18,14 +18,15 @@ interface Env {
     readonly INVITE_CODE?: string;
     readonly SESSION_SECRET: string;
   };
-  readonly Variables: { jwtPayload: { storeId: string } };
+  readonly Variables: { jwtPayload: { storeId: string; jti: string } };
 }
 
 const welcomeCredits = 100;
 const sessionSeconds = 24 * 3_600;
 const Uuid = v.pipe(v.string(), v.uuid());
+const SignIn = v.object({ accountKey: Uuid });
 const SignUp = v.object({
-  accountKey: Uuid,
+  ...SignIn.entries,
   name: v.pipe(v.string(), v.nonEmpty(), v.maxLength(100)),
 });
 /** A negative amount would add credits. */
@@ -73,17 +74,39 @@ function requireSecret(name: 'INVITE_CODE' | 'QUORATE_API_TOKEN'): MiddlewareHan
 
 // Other routes, such as an identity provider's callback, can be reached from any site.
 app.use('/signup', onlyThisSite, requireSecret('INVITE_CODE'));
+app.use('/signin', onlyThisSite);
 app.use('/admin/*', requireSecret('QUORATE_API_TOKEN'));
 app.use('/my/*', onlyThisSite, (c, next) =>
   jwt({ secret: c.env.SESSION_SECRET, alg: 'HS256', cookie: 'session' })(c, next),
 );
 
-/** The page names the customer whom it shows, because somebody else may have signed in since, in another tab. */
+/** For requests that can go on without the tenant, or that will fail anyway. */
+function ignoreClosedTenant(error: QuorateError): void {
+  if (error.code !== 'tenant-not-found' && error.code !== 'tenant-suspended') throw error;
+}
+
 app.use('/my/*', async (c, next) => {
-  const { id } = customer(c);
+  const { storeId: id, jti } = c.var.jwtPayload;
+  // The page names the customer whom it shows, because somebody else may have signed in since, in another tab.
   if ((c.req.query('customer') ?? id) !== id) return c.text('Another customer is signed in', 401);
-  return next();
+  const ended = await openTenant(c.env, { id }).get(`signed-out/${jti}`).catch(ignoreClosedTenant);
+  return ended ? c.text('This session has ended', 401) : next();
 });
+
+/** The key may come from the body because it is a secret. A user ID must come from a token that you have verified. */
+const tenantNameOf = async (accountKey: string) => `c-${await sha256(accountKey)}`.slice(0, 42);
+
+/** A restored tenant has a new ID, but its original one keeps working. */
+const lastingIdOf = (tenant: Tenant) => tenant.origin?.id ?? tenant.id;
+
+async function startSession(c: Context<Env>, storeId: string): Promise<Response> {
+  const exp = Math.floor(Date.now() / 1_000) + sessionSeconds;
+  const session = await sign({ storeId, jti: crypto.randomUUID(), exp }, c.env.SESSION_SECRET);
+  const secure = c.req.url.startsWith('https:');
+  const options = { httpOnly: true, secure, sameSite: 'Strict', maxAge: sessionSeconds } as const;
+  setCookie(c, 'session', session, options);
+  return c.json({ id: storeId });
+}
 
 /** If the customer has signed up before, `create` throws, and the error has the tenant. */
 function existingTenant(error: unknown): Tenant {
@@ -92,28 +115,34 @@ function existingTenant(error: unknown): Tenant {
   throw error;
 }
 
-/**
- * The same key always leads to the same tenant, so a repetition only signs the customer in.
- * The key may come from the body because it is a secret. A user ID must come from a token that you have verified.
- */
+/** The same key always leads to the same tenant, so a repetition creates nothing. */
 app.post('/signup', async (c) => {
   const { accountKey, name } = await bodyOf(c, SignUp);
-  const tenantName = `c-${await sha256(accountKey)}`.slice(0, 42);
-  const tenant = await tenants(c).create(tenantName).catch(existingTenant);
-  const tenantId = tenant.origin?.id ?? tenant.id;
+  const tenant = await tenants(c)
+    .create(await tenantNameOf(accountKey))
+    .catch(existingTenant);
+  const tenantId = lastingIdOf(tenant);
   await openTenant(c.env, { id: tenantId }).transaction(async (tx) => {
     if (await tx.get('account/profile')) return;
     tx.put('account/profile', { name });
     if (!(await tx.get('account/credits'))) tx.put('account/credits', welcomeCredits);
   });
-  const exp = Math.floor(Date.now() / 1_000) + sessionSeconds;
-  const session = await sign({ storeId: tenantId, exp }, c.env.SESSION_SECRET);
-  const secure = c.req.url.startsWith('https:');
-  setCookie(c, 'session', session, { httpOnly: true, secure, sameSite: 'Strict' });
-  return c.json({ id: tenantId });
+  return startSession(c, tenantId);
 });
 
-app.post('/signout', onlyThisSite, (c) => {
+/** This never creates a tenant, so a mistyped key or a deleted account is refused. */
+app.post('/signin', async (c) => {
+  const { accountKey } = await bodyOf(c, SignIn);
+  const tenant = await tenants(c).get(await tenantNameOf(accountKey));
+  return tenant ? startSession(c, lastingIdOf(tenant)) : c.text('No account has this key', 401);
+});
+
+/** A copy of the cookie stays valid until it expires, so the tenant remembers the sign-out until then. */
+app.post('/my/signout', async (c) => {
+  const key = `signed-out/${c.var.jwtPayload.jti}`;
+  await openTenant(c.env, customer(c))
+    .put(key, '', { ttl: `${sessionSeconds}s` })
+    .catch(ignoreClosedTenant);
   deleteCookie(c, 'session');
   return c.body(null, 204);
 });

@@ -58,12 +58,17 @@ export async function startCustomersSite(): Promise<Miniflare> {
 
 /** Signs up, or signs in with `accountKey`. Returns the account key. */
 export async function signIn(page: Page, name: string, accountKey = ''): Promise<string> {
-  await page.getByLabel('Name').fill(name);
-  await page.getByLabel('Invitation code').fill('welcome');
   if (accountKey) await page.getByLabel('Account key').fill(accountKey);
-  await page.getByRole('button', { name: 'Sign up or sign in' }).click();
+  else {
+    await page.getByLabel('Name').fill(name);
+    await page.getByLabel('Invitation code').fill('welcome');
+  }
+  await page.getByRole('button', { name: accountKey ? 'Sign in' : 'Sign up' }).click();
   await page.getByText(`${name}, you have`).waitFor();
-  return (await page.getByText('Save your account key').textContent())?.slice(-36) ?? '';
+  if (accountKey) return accountKey;
+  const newKey = await page.locator('#new-key').innerText();
+  await page.getByRole('button', { name: 'I have saved it' }).click();
+  return newKey;
 }
 
 export async function pay(page: Page, amount: number, clickCount = 1): Promise<void> {

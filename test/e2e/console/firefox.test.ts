@@ -43,7 +43,7 @@ describe.skipIf(!existsSync(executablePath))('in Firefox', () => {
   });
   afterAll(() => Promise.all([site?.dispose(), server?.stop(), browser?.close()]));
 
-  it('a customer signs up, pays in a second tab, and signs out of both', async () => {
+  it('a customer signs up, pays in a second tab, signs out of both, and signs in again', async () => {
     const page = await open((await site.ready).href);
     await type(page, '[name=name]', 'Ann');
     await type(page, '[name=invitation]', 'welcome\n');
@@ -54,8 +54,12 @@ describe.skipIf(!existsSync(executablePath))('in Firefox', () => {
       await shows(each, 'Paid 30 credits.');
       await shows(each, 'you have 70 credits');
     }
+    const accountKey = await tab.$eval('#new-key', ({ textContent }) => textContent);
+    await tab.locator('#saved').click();
     await tab.locator('#sign-out').click();
     await shows(page, 'Invitation code');
+    await type(tab, '[name=key]', `${accountKey}\n`);
+    await shows(page, 'Ann, you have 70 credits');
   });
 
   it('an operator signs in to the console, follows a key, and searches the manual', async () => {

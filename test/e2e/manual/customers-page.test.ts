@@ -65,7 +65,7 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       await shows(page, 'Paid 30 credits.');
       expect(requests).toBe(1);
       await pay(page, 71);
-      await shows(page, 'Not paid: you have fewer than 71 credits.');
+      await shows(page, 'Not paid: your balance does not cover 71 credits.');
       await pay(page, 1e20);
       await shows(page, /Not paid: \d+ is not a valid amount/);
       await shows(page, 'you have 70 credits');
@@ -116,7 +116,7 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       await shows(tab, 'Dan, you have');
       await click(page, 'Sign out');
       for (const each of [page, tab]) await each.getByLabel('Invitation code').waitFor();
-      expect(await page.locator('main').textContent()).not.toMatch(/Dan|Save your/);
+      expect(await page.locator('main').textContent()).not.toContain('Dan');
       expect((await page.request.get(`${url}my/export`)).status()).toBe(401);
     }));
 
@@ -166,15 +166,121 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       const ann = await customerOf(page);
       await click(page, 'Sign out');
       const held: Route[] = [];
-      await page.route('**/signup', (route) => void held.push(route));
-      await page.getByLabel('Name').fill('Ann');
-      await page.getByLabel('Invitation code').fill('welcome');
+      await page.route('**/signin', (route) => void held.push(route));
       await page.getByLabel('Account key').fill(` ${accountKey.toUpperCase()} `);
-      await click(page, 'Sign up', 2);
+      await click(page, 'Sign in', 2);
+      await shows(page, 'Signing in…');
       await expect.poll(() => held.length).toBeGreaterThan(0);
       await held[0]?.continue();
       await shows(page, 'Ann, you have');
       expect([held.length, await customerOf(page)]).toEqual([1, ann]);
+    }));
+
+  it('opens no account for a mistyped key, nor for that of a deleted account', () =>
+    withCustomer(async (page, accountKey) => {
+      const tenant = `admin/tenants/${await customerOf(page)}`;
+      await operate('DELETE', tenant);
+      await shows(page, 'This account has been deleted.');
+      const before = await operate('GET', 'admin/tenants');
+      for (const key of [
+        accountKey.replace(/.$/, (last) => (last === '0' ? '1' : '0')),
+        accountKey,
+      ]) {
+        await page.getByLabel('Account key').fill(key);
+        await click(page, 'Sign in');
+        await shows(page, 'No account has this key.');
+      }
+      expect(JSON.parse(await operate('GET', 'admin/tenants')).items).toHaveLength(
+        JSON.parse(before).items.length,
+      );
+      await operate('POST', `${tenant}/undelete`, { id: tenant.split('/').at(-1) });
+      await signIn(page, 'Ann', accountKey);
+    }));
+
+  it('retries a lost sign-up with its key, but gives the next person another account', () =>
+    withPage(browser, url, async (page) => {
+      const keys: string[] = [];
+      page.on('request', (request) => {
+        if (request.url().endsWith('/signup')) keys.push(request.postDataJSON().accountKey);
+      });
+      await page.route('**/signup', loseResponse, { times: 2 });
+      await page.getByLabel('Name').fill('Ann');
+      await page.getByLabel('Invitation code').fill('welcome');
+      for (const _ of ['first', 'retry']) {
+        await click(page, 'Sign up');
+        await shows(page, 'did not confirm');
+      }
+      const dansKey = await signIn(page, 'Dan');
+      expect(keys).toEqual([keys[0], keys[0], dansKey]);
+      expect(dansKey).not.toBe(keys[0]);
+    }));
+
+  it('refuses a copy of the cookie after a sign-out', () =>
+    withCustomer(async (page) => {
+      const [{ name, value, expires }] = await page.context().cookies();
+      expect(expires).toBeGreaterThan(Date.now() / 1_000);
+      const statuses = () =>
+        Promise.all(
+          ['my/export', 'my/store/v1/kv/account/credits'].map(
+            async (path) =>
+              (await fetch(url + path, { headers: { cookie: `${name}=${value}` } })).status,
+          ),
+        );
+      expect(await statuses()).toEqual([200, 200]);
+      await click(page, 'Sign out');
+      await shows(page, 'You are signed out.');
+      expect(await statuses()).toEqual([401, 401]);
+    }));
+
+  it('reports a deletion whose response was lost', () =>
+    withCustomer(async (page) => {
+      const [{ name, value }] = await page.context().cookies();
+      await page.route('**/my/account*', async (route) => {
+        await fetch(route.request().url(), {
+          method: 'DELETE',
+          headers: { cookie: `${name}=${value}` },
+        });
+        await route.abort();
+      });
+      page.once('dialog', (dialog) => void dialog.accept());
+      await click(page, 'Delete my account');
+      await shows(page, 'This account has been deleted.');
+    }));
+
+  it('shows a new key in every tab until it is saved, and asks before a sign-out forgets it', () =>
+    withPage(browser, url, async (first) => {
+      await first.getByLabel('Name').fill('W'.repeat(100));
+      await first.getByLabel('Invitation code').fill('welcome');
+      await click(first, 'Sign up');
+      await shows(first, 'you have 100 credits');
+      await checkPage(first, 'customers-new');
+      const accountKey = await first.locator('#new-key').innerText();
+      const page = await openTab(first);
+      await first.close();
+      await shows(page, accountKey);
+      page.once('dialog', (dialog) => void dialog.dismiss());
+      await click(page, 'Sign out');
+      await shows(page, accountKey);
+      page.once('dialog', (dialog) => void dialog.accept());
+      await click(page, 'Sign out');
+      await shows(page, 'You are signed out.');
+      expect(
+        await page.evaluate('JSON.stringify(localStorage) + document.body.textContent'),
+      ).not.toContain(accountKey);
+    }));
+
+  it('keeps the focus after a payment, and reports a failed export', () =>
+    withCustomer(async (page) => {
+      await page.getByLabel('Amount').fill('99');
+      await page.keyboard.press('Enter');
+      await shows(page, 'you have 1 credit.');
+      await page.locator('[name=amount]:focus').waitFor();
+      const link = page.getByRole('link', { name: 'Export' });
+      await page.route('**/my/export*', (route) => route.fulfill({ status: 503 }), { times: 1 });
+      await link.click();
+      await shows(page, 'did not confirm');
+      const [download] = await Promise.all([page.waitForEvent('download'), link.click()]);
+      expect(download.suggestedFilename()).toBe('account.json');
     }));
 
   it('stops calling an account suspended once it is resumed', () =>
@@ -198,7 +304,7 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       await page.route(payments, (route) => route.fulfill({ status: 429, body: '<html>' }));
       await pay(page, 1);
       await shows(page, 'The service did not confirm your request.');
-      await shows(page, 'Your payment of 1 credits is not confirmed');
+      await shows(page, 'Your payment of 1 credit is not confirmed');
       await page.route('**/my/account*', (route) => route.fulfill({ status: 202 }));
       page.once('dialog', (dialog) => void dialog.accept());
       await click(page, 'Delete my account');
@@ -248,7 +354,7 @@ async function payUnderFaults(first: Page, accountKey: string, seed: number): Pr
     const canAfford = random.next() < 0.7;
     const credits = canAfford ? plenty - paid : 0;
     await operate('PUT', creditsPath(customer), credits);
-    const receipt = () => page.getByText(new RegExp(`^(Paid|Not paid: .*) ${amount} credits`));
+    const receipt = () => page.getByText(new RegExp(`^(Paid|Not paid: .*) ${amount} credit`));
     for (let attempt = 0; !(await receipt().isVisible()); attempt++) {
       fault = random.pick(['none', 'none', 'lost response', 'gateway error', 'delayed request']);
       const [hasSession, clicks, before] = [random.next() < 0.8, random.integer(1, 2), handled];
