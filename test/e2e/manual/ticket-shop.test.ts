@@ -56,7 +56,7 @@ async function expectRush(step: string, { host, origin }: URL): Promise<void> {
   const scale = isProcedure ? 1 : 10;
   const script = readFileSync(join(project, 'rush.mjs'), 'utf8')
     .replace('127.0.0.1:8787', host)
-    .replace('length: 300', `length: ${300 / scale}`)
+    .replace('length: 299', `length: ${300 / scale - 1}`)
     .replace("body: '0'", `body: '${100 - 100 / scale}'`);
   writeFileSync(join(project, 'local.mjs'), script);
   const { stdout } = await promisify(execFile)(process.execPath, [join(project, 'local.mjs')]);
