@@ -116,11 +116,11 @@ export class RequestError extends Error {
 export const isRetryable = ({ status }: RequestError): boolean =>
   status === 0 || status === 429 || status >= 500;
 
-/** Returns whether a write that failed with `error` may still have been applied. */
-export function isOutcomeUnknown(error: unknown): boolean {
-  if (!(error instanceof RequestError)) return false;
-  const { outcome } = (error.data ?? {}) as { outcome?: string };
-  return outcome ? outcome === 'unknown' : error.status === 0 || error.status >= 500;
+/** Returns the error for a request that got no response, and reports a lost connection. */
+export function noResponse(abortSignal: AbortSignal | undefined): RequestError {
+  if (abortSignal?.aborted) return new RequestError(0, 'aborted', 'The request was canceled.');
+  setReachable(false);
+  return new RequestError(0, 'unreachable', 'The service is unreachable.');
 }
 
 export interface RequestOptions {
@@ -154,9 +154,7 @@ export async function send<T>(
     response = await fetch(url, { method, headers, body: sent, signal: abortSignal ?? null });
     text = await response.text();
   } catch {
-    if (abortSignal?.aborted) throw new RequestError(0, 'aborted', 'The request was canceled.');
-    setReachable(false);
-    throw new RequestError(0, 'unreachable', 'The service is unreachable.');
+    throw noResponse(abortSignal);
   }
   setReachable(true);
   // The user may have entered another token while the request was in flight.

@@ -7,6 +7,8 @@ import { confirmAction } from '../shared/confirm.tsx';
 import type { Call } from './document.ts';
 import { type Request, serviceOf } from './request.ts';
 
+const shownBodyMax = 500;
+
 export async function confirmRequest(
   { summary, tags }: Call,
   request: Request,
@@ -14,11 +16,17 @@ export async function confirmRequest(
 ): Promise<boolean> {
   const origin = currentView();
   const isAdmin = tags.includes('admin');
+  const { method, url, body } = request;
+  const text = typeof body === 'string' ? body : '';
+  const fields = (parse(text) ?? {}) as Record<string, unknown>;
+  const tenant = isAdmin ? tenantNamedIn(url, fields) : await tenantAt(chosenTenant);
+  const shownBody = text.length > shownBodyMax ? `${text.slice(0, shownBodyMax)}…` : text;
   return confirmAction(
     {
       action: 'Send request',
-      detail: `${summary}. This sends a real request, which can delete or overwrite data: ${request.method} ${request.url}`,
-      tenant: isAdmin ? tenantNamedIn(request) : await tenantAt(chosenTenant),
+      detail: `${summary}. This sends a real request, which can delete or overwrite data: ${method} ${url} ${shownBody}`,
+      tenant,
+      requiresWord: tenant === null && fields.replace && !fields.dry_run ? 'replace' : undefined,
       requiresName: isAdmin ? 'always' : 'in-production',
     },
     origin,
@@ -33,8 +41,7 @@ const tenantAt = (name: string): Promise<string> =>
   );
 
 /** The admin API names its tenant in the path or, for an erasure, in the body. */
-function tenantNamedIn({ url, body }: Request): string | null {
+function tenantNamedIn(url: string, { name, id }: Record<string, unknown>): string | null {
   const inPath = /\/admin\/tenants\/([^/?]+)/.exec(url)?.[1];
-  const { name, id } = ((typeof body === 'string' && parse(body)) || {}) as Record<string, unknown>;
   return [inPath, name, id].find((text) => typeof text === 'string') ?? null;
 }

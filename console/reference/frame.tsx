@@ -51,7 +51,7 @@ export function Reference(): JSX.Element {
   // Until the guide has loaded, it is unknown whether the URL names one of its pages.
   const isKnown = isApi || manual.data !== null;
   // A phone has room for either the table of contents or the chosen page.
-  const isChosen = page !== 'start' && page !== 'guide';
+  const isChosen = !['start', 'guide', 'keys'].includes(page);
   useScrollPosition(Boolean(data && isKnown) && !needsSignIn.value);
   useShortcuts([
     { key: '?', description: 'Show keyboard shortcuts', run: () => (isHelpOpen.value = true) },

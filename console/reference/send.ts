@@ -1,7 +1,7 @@
 /** Sends a request unchanged, and reports the response as it streams in. */
 
 import { joinBytes } from '../../src/common/util/bytes.ts';
-import { setReachable, token } from '../core/service.ts';
+import { noResponse, setReachable, token } from '../core/service.ts';
 import type { Request } from './request.ts';
 
 export interface StreamedResponse {
@@ -18,7 +18,7 @@ const responseBytesMax = 64 << 20;
 /** The minimum interval between updates of a fast stream. */
 const throttleMs = 50;
 
-/** Throws if the service does not respond, or when `signal` is aborted. */
+/** Throws if the service does not respond, or if `signal` is aborted before it does. */
 export async function send(
   { method, url, headers, body }: Request,
   signal: AbortSignal,
@@ -31,9 +31,8 @@ export async function send(
   let response: Response;
   try {
     response = await fetch(url, { method, headers: sent, body, signal });
-  } catch (error) {
-    if (!signal.aborted) setReachable(false);
-    throw error;
+  } catch {
+    throw noResponse(signal);
   }
   setReachable(true);
   const head = {
@@ -63,6 +62,8 @@ export async function send(
       parts.push(part.value);
       timer ??= setTimeout(report, throttleMs);
     }
+  } catch (error) {
+    if (!signal.aborted) throw error;
   } finally {
     clearTimeout(timer);
     report();

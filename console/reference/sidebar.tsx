@@ -27,8 +27,9 @@ export const routeTo = (page: string, path = ''): Route => ({
 
 export function Sidebar({ groups, chapters, call, chapter, isApi }: SidebarProps): JSX.Element {
   const [text, setText] = useState('');
-  // A phone hides the results once the reader has chosen one.
-  const [hasChosen, setChosen] = useState(false);
+  // A phone shows the results only at the address where the reader searched, also after Back.
+  const here = hrefOf(route.value);
+  const [searchedAt, setSearchedAt] = useState('');
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   const isSearching = words.length > 0;
   const calls = isSearching ? searchCalls(groups, words) : isApi ? groups : [];
@@ -47,9 +48,13 @@ export function Sidebar({ groups, chapters, call, chapter, isApi }: SidebarProps
   useShortcuts([searchShortcut]);
   return (
     <nav
-      class={isSearching && !hasChosen ? 'ref-side is-searching' : 'ref-side'}
+      class={isSearching && searchedAt === here ? 'ref-side is-searching' : 'ref-side'}
       aria-label="Contents"
-      onClickCapture={({ target }) => setChosen((target as Element).closest('a') !== null)}
+      onClickCapture={({ target }) => {
+        const href = (target as Element).closest('a')?.getAttribute('href');
+        if (!href) setSearchedAt(here);
+        else if (href === here) setSearchedAt('');
+      }}
     >
       <search>
         <form
@@ -68,7 +73,7 @@ export function Sidebar({ groups, chapters, call, chapter, isApi }: SidebarProps
             value={text}
             onInput={(event) => {
               setText(event.currentTarget.value);
-              setChosen(false);
+              setSearchedAt(here);
             }}
           />
         </form>

@@ -4,6 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { failureText } from '../core/outcome.ts';
 import { hrefOf } from '../core/route.ts';
 import { token } from '../core/service.ts';
 import { pretty } from '../pages/keys/text/json.ts';
@@ -52,10 +53,10 @@ export function TryRequest({ call, tenant, request }: TryRequestProps): JSX.Elem
         if (inFlight.current === controller) setReply(update);
       });
     } catch (error) {
-      if (!controller.signal.aborted)
-        setFault(
-          error instanceof TypeError ? 'The service is unreachable.' : (error as Error).message,
-        );
+      const isWrite = request.method !== 'GET';
+      // Stopping a write does not take it back.
+      if (inFlight.current === controller && (isWrite || !controller.signal.aborted))
+        setFault(isWrite ? failureText(error, 'The request', '') : (error as Error).message);
     }
     setBusy(false);
   };

@@ -18,6 +18,8 @@ export interface Confirmation {
   readonly tenant?: string | null;
   /** When the user must type the tenant's name first. */
   readonly requiresName?: 'always' | 'in-production' | 'never';
+  /** A word that the user must type instead, for an action on all tenants. */
+  readonly requiresWord?: string | undefined;
 }
 
 interface Pending extends Confirmation {
@@ -50,7 +52,8 @@ export async function confirmAction(
   if (origin.aborted || needsSignIn.peek()) return false;
   pending.peek()?.resolve(false);
   return new Promise((resolve) => {
-    pending.value = { ...confirmation, tenant, nameToType: (isGuarded && tenant) || '', resolve };
+    const nameToType = confirmation.requiresWord ?? ((isGuarded && tenant) || '');
+    pending.value = { ...confirmation, tenant, nameToType, resolve };
   });
 }
 
@@ -92,7 +95,7 @@ function ConfirmDialog({ action, detail, tenant, nameToType, resolve }: Pending)
             </p>
             <input
               class="mono"
-              aria-label="Tenant name"
+              aria-label={nameToType === tenant ? 'Tenant name' : 'Confirmation'}
               autocomplete="off"
               spellcheck={false}
               value={text}

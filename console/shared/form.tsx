@@ -2,10 +2,10 @@
 
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { isOutcomeUnknown } from '../core/service.ts';
+import { failureText } from '../core/outcome.ts';
 import { useBusy } from './busy.ts';
 import './form.css';
-import { notifyError } from './toasts.tsx';
+import { notify } from './toasts.tsx';
 
 /**
  * Gets the values of all fields by name. The user can close the form while its request is pending. Once
@@ -42,10 +42,8 @@ export function Form({
     try {
       await onSubmit(Object.fromEntries(texts), closed.signal);
     } catch (error) {
-      const doubt = isOutcomeUnknown(error) && 'The request may or may not have succeeded';
-      const { message } = error as Error;
-      if (closed.signal.aborted) notifyError(error, doubt || `${submitLabel} failed`);
-      else setFault(doubt ? `${doubt}: ${message}` : message);
+      if (!closed.signal.aborted) return setFault(failureText(error, 'The request', ''));
+      notify({ text: failureText(error, 'The request', `${submitLabel} failed`), isError: true });
     }
   };
   return (

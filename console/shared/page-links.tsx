@@ -9,10 +9,12 @@ interface PageLinksProps {
 }
 
 export function PageLinks({ items, nextCursor }: PageLinksProps): JSX.Element {
-  const toPage = (options: Record<string, string>) => hrefOf({ ...route.value, options });
+  const { cursor, ...filters } = route.value.options;
+  const toPage = (page: Record<string, string>) =>
+    hrefOf({ ...route.value, options: { ...filters, ...page } });
   return (
     <nav class="after" aria-label={`Pages of ${items}`}>
-      {route.value.options.cursor && (
+      {cursor && (
         <a class="link" href={toPage({})}>
           First page
         </a>

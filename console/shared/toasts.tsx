@@ -1,8 +1,9 @@
 /** A one-line notification about what has just happened, with an Undo button where possible. */
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
+import { failureText } from '../core/outcome.ts';
 import { route, view } from '../core/route.ts';
-import { isOutcomeUnknown, onSessionEnd, recheckTenant } from '../core/service.ts';
+import { onSessionEnd, recheckTenant } from '../core/service.ts';
 
 export interface Toast {
   readonly text: string;
@@ -48,12 +49,10 @@ export const notifyError = (error: unknown, summary = 'The request failed'): voi
 
 /** `action` is a verb phrase, such as "revoke the token". */
 export const notifyWriteError = (error: unknown, action: string): void =>
-  notifyError(
-    error,
-    isOutcomeUnknown(error)
-      ? `The request to ${action} may or may not have succeeded`
-      : `Could not ${action}`,
-  );
+  notify({
+    text: failureText(error, `The request to ${action}`, `Could not ${action}`),
+    isError: true,
+  });
 
 export function Toasts(): JSX.Element {
   const toast = currentToast.value;

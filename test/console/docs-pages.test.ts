@@ -42,6 +42,16 @@ test.each(['take a lock', 'how do I take a lock?', 'take a loc'])(
   },
 );
 
+test.each([
+  ...['run later', 'background job', 'delayed job', 'alarm', 'cron'].map((query) => [
+    query,
+    'scheduled-work',
+  ]),
+  ['mutex', 'quickstart'],
+])('a search for "%s" finds the page %s', (query, page) => {
+  expect(search(query).map(({ chapter }) => chapter.name)).toContain(page);
+});
+
 test('a search for a maximum finds the limits', () => {
   expect(first('max transaction size')).toBe('Limits');
 });

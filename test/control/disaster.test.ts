@@ -126,7 +126,7 @@ test('the plan shows which tenants stay deleted or suspended, and --at must not 
   expect(items.map(({ name, detail }: Record<string, string>) => [name, detail])).toEqual([
     ['acme', undefined],
     ['paused', 'it stays suspended'],
-    ['acme', 'it stays deleted'],
+    ['acme', 'the deleted copy with the ID acme stays deleted'],
   ]);
   const at = new Date(next.world.now - 24 * hour).toISOString();
   expect((await next.call('POST', '/admin/restore', { at })).json.detail).toMatch(

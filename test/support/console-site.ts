@@ -1,4 +1,5 @@
 /** One server and one browser for a file of console tests, in which each test has its own tenants. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, beforeAll, expect } from 'vitest';
 import { connect } from '../../client/index.ts';
@@ -30,6 +31,17 @@ export function useConsoleSite(env: Readonly<Record<string, string>> = {}) {
       // biome-ignore lint/suspicious/noThenProperty: the field's name in the API
       await clientOf(tenant).txn({ then: puts });
       return clientOf(tenant);
+    },
+    /** Runs `job` while an application keeps writing `keys`. */
+    async besideWriter(tenant: string, keys: readonly string[], job: () => Promise<void>) {
+      let isDone = false;
+      const write = async () => {
+        for (let beat = 0; !isDone; beat++) {
+          for (const key of keys) await clientOf(tenant).put(key, beat);
+          await sleep(100);
+        }
+      };
+      await Promise.all([write(), job().finally(() => (isDone = true))]);
     },
     async keysOf(tenant: string): Promise<Record<string, string>> {
       const { items } = await clientOf(tenant).list({ prefix: '' });
@@ -96,3 +108,11 @@ export async function holdResponse(page: Page, url: RegExp, body = /^/) {
     },
   };
 }
+
+/** Lets the matching requests other than GETs take effect, and drops their responses until `page.unrouteAll`. */
+export const loseResponses = (page: Page, url: RegExp) =>
+  page.route(url, async (route) => {
+    if (route.request().method() === 'GET') return route.fallback();
+    await route.fetch();
+    await route.abort();
+  });

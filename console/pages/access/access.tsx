@@ -30,6 +30,12 @@ export function Access({ tenant, caller }: PageProps): JSX.Element {
     <main class="page">
       <h1>Access</h1>
       <p class="lead">{describePermissions(caller)}</p>
+      {caller.who === '' && (
+        <p class="fault">
+          This tenant is open to everyone who can reach the server, with or without a token. To
+          require one, set <code>API_TOKEN</code> on the server.
+        </p>
+      )}
       {!mayManage && (
         <p class="hint">
           To manage tokens, users and roles, or to read the audit log, sign in with an admin token.

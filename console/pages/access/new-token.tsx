@@ -19,6 +19,8 @@ interface NewTokenProps {
   readonly tenant: string | null;
   /** Whether a sign-in link is preselected. */
   readonly isLink?: boolean;
+  /** Runs just before the request, and throws to prevent it. */
+  readonly check?: () => Promise<unknown>;
   readonly onCreated: (created: CreatedSecret) => void;
   readonly onClose: () => void;
 }
@@ -29,7 +31,13 @@ export const tokensUrl = (tenant: string | null): string =>
 export const tenantScopes = { read: 'read', write: 'read and write', admin: 'admin' };
 export const operatorScopes = { 'tenants:read': 'list tenants', 'tenants:write': 'manage tenants' };
 
-export function NewToken({ tenant, isLink, onCreated, onClose }: NewTokenProps): JSX.Element {
+export function NewToken({
+  tenant,
+  isLink,
+  check,
+  onCreated,
+  onClose,
+}: NewTokenProps): JSX.Element {
   const [scope, setScope] = useState(tenant === null ? 'tenants:read' : 'read');
   const target = tenant ?? 'the admin API';
   const create = async (fields: Readonly<Record<string, string>>) => {
@@ -46,6 +54,7 @@ export function NewToken({ tenant, isLink, onCreated, onClose }: NewTokenProps):
       ...(link && { link }),
       ...(named.length > 0 && { prefixes: named }),
     };
+    await check?.();
     const { token } = await call<V1['newToken']>(tokensUrl(tenant), { method: 'POST', body });
     if (!link)
       return onCreated({ description: `This token grants access to ${target}.`, text: token });
@@ -88,9 +97,22 @@ export function NewToken({ tenant, isLink, onCreated, onClose }: NewTokenProps):
             )}
           </select>
         </Field>
-        {tenant !== null && scope !== 'admin' && (
-          <Field name="Key prefixes" hint="One per line. Leave empty to allow all keys.">
-            <textarea name="prefixes" rows={2} placeholder="all keys" spellcheck={false} />
+        {tenant !== null && (
+          <Field
+            name="Key prefixes"
+            hint={
+              scope === 'admin'
+                ? 'An admin token has access to all keys.'
+                : 'One per line. Leave empty to allow all keys.'
+            }
+          >
+            <textarea
+              name="prefixes"
+              disabled={scope === 'admin'}
+              rows={2}
+              placeholder="all keys"
+              spellcheck={false}
+            />
           </Field>
         )}
         <Field name="Expires after">

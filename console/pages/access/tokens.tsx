@@ -1,7 +1,7 @@
 /** The API tokens of a tenant, or the operator tokens. */
 
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { Admin } from '../../../src/common/protocol/responses/admin.ts';
 import type { V1 } from '../../../src/common/protocol/responses/v1.ts';
 import { useShortcuts } from '../../core/keyboard.ts';
@@ -23,15 +23,20 @@ import {
   tokensUrl,
 } from './new-token.tsx';
 
-type Token = V1['token'] | (Admin['operatorToken'] & { prefixes?: undefined });
+type Token = V1['token'] | (Admin['operatorToken'] & { prefixes?: undefined; type?: undefined });
 
 const scopeLabels = { ...tenantScopes, ...operatorScopes };
+
+const typeLabels = { token: 'API token', link: 'unused link', session: 'signed in by link' };
+/** Someone may use a link at any time. */
+const linksEveryMs = 5_000;
 
 /** Shows the operator tokens if `tenant` is null. */
 export function Tokens({ tenant }: { readonly tenant: string | null }): JSX.Element {
   const url = tokensUrl(tenant);
   const headings = [
     'Name',
+    ...(tenant === null ? [] : ['Type']),
     'Permissions',
     tenant === null ? 'ID' : 'Keys',
     'Created',
@@ -42,6 +47,11 @@ export function Tokens({ tenant }: { readonly tenant: string | null }): JSX.Elem
     (signal) => call<{ tokens: readonly Token[] }>(url, { signal }),
     [url],
   );
+  useEffect(() => {
+    if (!data?.tokens.some(({ type }) => type === 'link')) return;
+    const timer = setTimeout(refetch, linksEveryMs);
+    return () => clearTimeout(timer);
+  }, [data, fault]);
   const [isDialogOpen, setDialogOpen] = useState(false);
   const [created, setCreated] = useState<CreatedSecret | null>(null);
   useClock(60_000);
@@ -75,6 +85,7 @@ export function Tokens({ tenant }: { readonly tenant: string | null }): JSX.Elem
               <td title={token.id}>
                 {token.name ? <bdi>{token.name}</bdi> : <span class="soft">{token.id}</span>}
               </td>
+              {token.type && <td>{typeLabels[token.type]}</td>}
               <td>{scopeLabels[token.scope]}</td>
               <td>
                 {!token.prefixes && <span class="mono soft">{token.id}</span>}
@@ -105,7 +116,11 @@ export function Tokens({ tenant }: { readonly tenant: string | null }): JSX.Elem
       {isDialogOpen && (
         <NewToken
           tenant={tenant}
-          onClose={() => setDialogOpen(false)}
+          onClose={() => {
+            setDialogOpen(false);
+            // A request whose response was lost may have created a token.
+            refetch();
+          }}
           onCreated={(created) => {
             setCreated(created);
             setDialogOpen(false);

@@ -15,7 +15,13 @@ import { fetchScope } from '../tenants/registry.ts';
 import { DeploymentRestore } from './restore-deployment.tsx';
 import { type Backup, RestoreTenant } from './restore-tenant.tsx';
 import { Schedule } from './schedule.tsx';
-import { BackupWarnings, restoreChanges, sentence, useBackupStatus } from './status.tsx';
+import {
+  type BackupStatus,
+  BackupWarnings,
+  restoreChanges,
+  sentence,
+  useBackupStatus,
+} from './status.tsx';
 
 /** A tenant whose backups have always failed has only `tenant` and `fault`. */
 type Newest = Admin['backups']['items'][number];
@@ -73,6 +79,7 @@ function AllBackups({
   const [rowsMax, setRowsMax] = useState(stepRows);
   useShortcuts([searchShortcut]);
   if (!data) return <Waiting fault={fault} />;
+  const good = status?.failing ? 'may be out of date' : 'backed up';
   // After a restore, the ID that an application has saved belongs to an older row of its tenant.
   const owner = data.find(({ id }) => id === search)?.tenant;
   const found = data.filter(({ tenant }) => tenant.includes(search) || tenant === owner);
@@ -120,9 +127,9 @@ function AllBackups({
                 <a class="link" href={linkTo(item.tenant)}>
                   {item.tenant}
                 </a>{' '}
-                <Owner item={item} />
+                <Owner item={item} status={status} />
               </td>
-              <Cells item={item} problem={item.fault} good="backed up" onRestore={onRestore} />
+              <Cells item={item} problem={item.fault} good={good} onRestore={onRestore} />
             </tr>
           ))}
         </Table>
@@ -158,6 +165,7 @@ function TenantBackups({
     async (signal) => ({ isVerified, ...(await call<{ items: Backup[] }>(url, { signal })) }),
     [url],
   );
+  const { data: status } = useBackupStatus();
   const isVerifying = isVerified && !data?.isVerified && !fault;
   return (
     <>
@@ -182,19 +190,22 @@ function TenantBackups({
             {isVerifying ? 'Verifying…' : 'Verify backups'}
           </button>
           <Table name="backups" headings={['Taken', 'Age', 'Size', 'Revision', 'Status', '']}>
-            {data.items.map((item) => (
-              <tr key={item.backup}>
-                <td title={item.backup}>
-                  {formatTimestamp(Date.parse(item.taken_at))} <Owner item={item} />
-                </td>
-                <Cells
-                  item={item}
-                  problem={item.check === 'ok' ? undefined : item.check}
-                  good={`${item.check ? 'verified' : 'not verified'}${keyNote(item.key_id)}`}
-                  onRestore={item.check === undefined || item.check === 'ok' ? onRestore : null}
-                />
-              </tr>
-            ))}
+            {data.items
+              .toSorted((a, b) => b.taken_at.localeCompare(a.taken_at))
+              .map((item) => (
+                <tr key={item.backup}>
+                  <td title={item.backup}>
+                    {formatTimestamp(Date.parse(item.taken_at))}{' '}
+                    <Owner item={item} status={status} />
+                  </td>
+                  <Cells
+                    item={item}
+                    problem={item.check === 'ok' ? undefined : item.check}
+                    good={`${item.check ? 'verified' : 'not verified'}${keyNote(item.key_id)}`}
+                    onRestore={item.check === undefined || item.check === 'ok' ? onRestore : null}
+                  />
+                </tr>
+              ))}
           </Table>
         </>
       )}
@@ -235,8 +246,20 @@ function Cells({ item, problem, good, onRestore }: CellsProps): JSX.Element {
   );
 }
 
-function Owner({ item }: { readonly item: Newest }): JSX.Element | null {
+function Owner({
+  item,
+  status,
+}: {
+  readonly item: Newest;
+  readonly status: BackupStatus | null;
+}): JSX.Element | null {
   if (item.owner !== 'former') return null;
+  if (status?.started_empty)
+    return (
+      <span class="badge" title="This backup is from before the deployment started empty.">
+        not restored
+      </span>
+    );
   if (item.same_origin)
     return (
       <span class="badge" title="This backup is from before the tenant was restored or emptied.">

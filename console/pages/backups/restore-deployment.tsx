@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Admin, Candidate } from '../../../src/common/protocol/responses/admin.ts';
 import { adminBase, call, type RequestError } from '../../core/service.ts';
-import { ConfirmButton } from '../../shared/confirm.tsx';
+import { ConfirmButton, confirmAction } from '../../shared/confirm.tsx';
 import { Dialog } from '../../shared/dialog.tsx';
 import { Field, Form } from '../../shared/form.tsx';
 import { useQuery } from '../../shared/query.tsx';
@@ -14,7 +14,6 @@ import { type BackupStatus, BackupWarnings, restoreChanges, sentence } from './s
 
 type Restore = Admin['restoreAll'];
 
-/** One of several deployments that have backups in the destination. */
 const url = `${adminBase}/restore`;
 const progressMs = 2_000;
 const finishedShownMs = 86_400_000;
@@ -45,7 +44,22 @@ export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Ele
       () => restoreChanges.value++,
       (error) => notifyWriteError(error, 'dismiss the notice'),
     );
-  if (!status.started_empty) return data && <Progress restore={data} />;
+  const preview = isOpen && <Preview onClose={() => setOpen(false)} />;
+  // A recovery can be needed again, or after its notice was dismissed.
+  if (!status.started_empty)
+    return (
+      <>
+        {data && <Progress restore={data} />}
+        {mayRestore && status.schedule && data?.state !== 'running' && (
+          <div class="after">
+            <button type="button" onClick={() => setOpen(true)}>
+              Restore all tenants…
+            </button>
+          </div>
+        )}
+        {preview}
+      </>
+    );
   return (
     <section class="card backups-restore" aria-label="Restore the deployment">
       <h2>Restore the deployment</h2>
@@ -62,12 +76,12 @@ export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Ele
           <ConfirmButton
             label="Continue without restoring"
             action="Continue without restoring"
-            detail="This dismisses the notice. The existing backups are not deleted."
+            detail="This dismisses the notice. The existing backups are kept, and you can still restore them on this page."
             onConfirm={dismiss}
           />
         </div>
       )}
-      {isOpen && <Preview onClose={() => setOpen(false)} />}
+      {preview}
     </section>
   );
 }
@@ -75,12 +89,21 @@ export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Ele
 /** Shows the result of a dry run, and starts the restore. */
 function Preview({ onClose }: { readonly onClose: () => void }): JSX.Element {
   const [deployment, setDeployment] = useState<string>();
+  const [replace, setReplace] = useState(false);
   const { data: plan, fault } = useQuery(
-    (signal) => call<Restore>(url, { method: 'POST', body: { deployment, dry_run: true }, signal }),
-    [deployment],
+    async (signal) => {
+      const body = { deployment, replace, dry_run: true };
+      return { ...(await call<Restore>(url, { method: 'POST', body, signal })), replace };
+    },
+    [deployment, replace],
   );
   const start = async () => {
-    await call(url, { method: 'POST', body: { deployment: plan?.deployment } });
+    if (plan?.replace !== replace) throw new Error(fault?.message ?? 'Wait for the new preview.');
+    const action = 'Replace the tenants';
+    const detail =
+      'Each tenant that has been written to in this deployment gets the data and the API tokens of its backup. Its current data stays in the Deleted list until it is purged.';
+    if (replace && !(await confirmAction({ action, detail, requiresWord: 'replace' }))) return;
+    await call(url, { method: 'POST', body: { deployment: plan.deployment, replace } });
     restoreChanges.value++;
     onClose();
   };
@@ -91,9 +114,13 @@ function Preview({ onClose }: { readonly onClose: () => void }): JSX.Element {
           <p class="lead">
             Found {pluralize(plan.counts.total, 'tenant')}
             {plan.backup_at && ` in the backup from ${formatTimestamp(Date.parse(plan.backup_at))}`}
-            . Each tenant is restored from its newest backup. Tenants that already have data are
-            skipped.
+            . Each tenant is restored from its newest backup.
+            {!plan.replace && ' Tenants that already have data are skipped.'}
           </p>
+          <label class="check">
+            <input type="checkbox" checked={replace} onChange={() => setReplace(!replace)} />
+            Replace tenants that have been written to (<code>--replace</code>)
+          </label>
           <BackupWarnings status={plan} />
           <Details restore={plan} />
           {plan.items.length < plan.counts.total && (
@@ -159,9 +186,7 @@ function Progress({ restore }: { readonly restore: Restore }): JSX.Element | nul
       <BackupWarnings status={restore} />
       <Details restore={restore} />
       {state === 'done' && counts.failed > 0 && (
-        <p class="hint">
-          To retry the tenants that failed, run <code>quorate tenants restore --all</code>.
-        </p>
+        <p class="hint">To retry the tenants that failed, restore all tenants again.</p>
       )}
     </section>
   );

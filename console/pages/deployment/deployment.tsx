@@ -71,6 +71,7 @@ export function Deployment(): JSX.Element {
           fault: listed.fault ?? defaultQuery.fault,
         }}
         hasFailingJobs={failing.length > 0}
+        backups={backups}
       />
       <BackupWarnings status={{ warnings }} />
       {summary.data && summary.data.troubled.length + summary.data.builtIn.length > 0 && (
@@ -257,6 +258,7 @@ interface HealthProps {
   readonly nodes: QueryResult<readonly Node[]>;
   readonly summary: QueryResult<Summary>;
   readonly hasFailingJobs: boolean;
+  readonly backups: QueryResult<BackupStatus>;
 }
 
 /** The most serious problem of the deployment, and its nodes. */
@@ -296,10 +298,16 @@ function Health(props: HealthProps): JSX.Element {
 }
 
 /** Null until enough has been loaded. */
-function overallHealth({ nodes, summary, hasFailingJobs }: HealthProps): [State, string] | null {
+function overallHealth({
+  nodes,
+  summary,
+  hasFailingJobs,
+  backups,
+}: HealthProps): [State, string] | null {
   const down = unreachableOf(nodes.data);
   if (down.length > 0) return ['unreachable', outageText(down)];
   if (summary.fault || nodes.fault) return ['degraded', 'The status is unavailable'];
+  if (backups.data?.started_empty) return ['degraded', 'The backups have not been restored'];
   if (!summary.data) return null;
   const { totals, troubled, builtIn } = summary.data;
   const states = troubled.map(displayState);
@@ -313,6 +321,8 @@ function overallHealth({ nodes, summary, hasFailingJobs }: HealthProps): [State,
     return ['region risk', 'Regions need attention'];
   if (builtIn.length > 0) return ['degraded', 'Tokens need attention'];
   if (hasFailingJobs) return ['retrying', 'A background job is failing'];
+  if (backups.data?.failing) return ['backups failing', 'Backups are failing'];
+  if (!backups.data && !backups.fault) return null;
   return nodes.data && ['healthy', 'Healthy'];
 }
 

@@ -40,8 +40,24 @@ async function findLeases(
   text: string,
   signal: AbortSignal,
 ) {
-  const matches = ({ id, keys = [] }: Lease) =>
-    [id, hexOf(id), ...keys.map(nameIn)].some((name) => name.toLowerCase().includes(text));
+  const has = (name: string) => name.toLowerCase().includes(text);
+  /** Returns the lease with its matching keys first, or nothing if it does not match. */
+  const search = async (lease: Lease): Promise<Lease[]> => {
+    const { id, keys: listed = [] } = lease;
+    if (has(id) || has(hexOf(id))) return [lease];
+    const { keys = [] } =
+      listed.length < listedKeysMax
+        ? lease
+        : await call<V1['leaseState']>(`${base}/${id}?keys=1`, { signal }).catch((error) => {
+            if (error.code === 'lease-not-found') return lease;
+            throw error;
+          });
+    const { true: found, false: others = [] } = Object.groupBy(
+      keys,
+      (key) => `${has(nameIn(key))}`,
+    );
+    return found ? [{ ...lease, keys: [...found, ...others] }] : [];
+  };
   const query = new URLSearchParams({
     keys: '1',
     ...(text && { limit: String(searchLimits.pageSize) }),
@@ -51,7 +67,7 @@ async function findLeases(
   for (let pages = 0; pages < searchLimits.pages; pages++) {
     if (cursor) query.set('cursor', cursor);
     const page = await call<V1['leases']>(`${base}?${query}`, { signal });
-    leases.push(...page.leases.filter(matches));
+    for (const lease of page.leases) leases.push(...(await search(lease)));
     cursor = page.next_cursor;
     if (!text || cursor === null || leases.length >= searchLimits.matches) break;
   }
@@ -169,7 +185,7 @@ export function Leases({ tenant, caller }: PageProps): JSX.Element {
 }
 
 const keyCount = ({ length }: readonly WireKey[]): string =>
-  length < listedKeysMax ? pluralize(length, 'key') : `${count(length)} or more keys`;
+  length !== listedKeysMax ? pluralize(length, 'key') : `${count(length)} or more keys`;
 
 function Keys({ tenant, keys }: { tenant: string; keys: readonly WireKey[] }): JSX.Element {
   if (keys.length === 0) return <span class="soft">no keys</span>;

@@ -163,7 +163,7 @@ function LockRow({ tenant, lock, fetchedMs, mayRelease }: LockRowProps): JSX.Ele
       <tr>
         <td>
           <a
-            class="mono"
+            class="mono locks-name"
             title={`Show the keys that store this ${lock.kind}`}
             href={hrefOf({ tenant, page: 'keys', path: `${name}/`, options: {} })}
           >

@@ -2,7 +2,8 @@
 
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { baseOf, call, type RequestError, root } from '../../core/service.ts';
+import { failureText } from '../../core/outcome.ts';
+import { baseOf, call, RequestError, root } from '../../core/service.ts';
 import { useBusy } from '../../shared/busy.ts';
 import { notifyWriteError } from '../../shared/toasts.tsx';
 import { type Status, votesOf } from './group.ts';
@@ -69,15 +70,12 @@ async function tryWrite(tenant: string): Promise<string> {
     await call(url, { method: 'PUT', headers: { 'if-none-match': '*' }, body: 'hello' });
     return `The write of ${key} succeeded in ${Math.round(performance.now() - startMs)} ms.`;
   } catch (error) {
-    const { message, data } = error as RequestError;
+    const { status, code, message, data } = error as RequestError;
     const votes = await fetchStatus(tenant, AbortSignal.timeout(5_000)).then(votesOf, () => null);
     const cause =
       votes && votes.spare < 0
         ? `it needs a majority of the members, and only ${votes.reachable} of ${votes.voters} could be reached`
         : message;
-    const isUnknown = (data as { outcome?: string } | null)?.outcome !== 'not-applied';
-    return isUnknown
-      ? `The write was not acknowledged: ${cause}. It may still be applied later.`
-      : `The write failed: ${cause}.`;
+    return `${failureText(new RequestError(status, code, cause, data), 'The write')}.`;
   }
 }

@@ -3,7 +3,9 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { V1 } from '../../../src/common/protocol/responses/v1.ts';
+import { searchShortcut, useShortcuts } from '../../core/keyboard.ts';
 import { displayName } from '../../core/names.ts';
+import { asRefusal } from '../../core/outcome.ts';
 import type { PageProps } from '../../core/page-props.ts';
 import { navigate, route } from '../../core/route.ts';
 import { baseOf, call } from '../../core/service.ts';
@@ -25,6 +27,8 @@ type Change = (action: keyof typeof outcomes, call?: Call) => Promise<void>;
 
 const pollMs = 5_000;
 const searchedPagesMax = 25;
+const triesMax = 3;
+const shownCharactersMax = 300;
 const views = [
   ['', 'All'],
   ['failing', 'With errors'],
@@ -54,7 +58,10 @@ export function Scheduled({ tenant, caller }: PageProps): JSX.Element {
 }
 
 function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): JSX.Element {
-  const { cursor } = route.value.options;
+  const { cursor, function: name = '', id = '' } = route.value.options;
+  // The service finds a call by its function and its whole ID.
+  const filter = name ? { function: name, ...(id && { id }) } : {};
+  useShortcuts([searchShortcut]);
   const [view] = views.find(([path]) => path === route.value.path) ?? views[0];
   const base = `${baseOf(tenant)}/v1/scheduled`;
   const [state, setState] = useState('');
@@ -62,20 +69,19 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
   const pause = usePause({ tenant, state, traffic: '', isUnsettled: false, everyMs: pollMs });
   const { data, fault, refetch } = useQuery(
     async (signal) => {
-      const page = await readPage(base, view, cursor, signal);
+      const page = await readPage(base, view, filter, cursor, signal);
       setState(page.calls.map(({ version }) => version).join());
       return { ...page, atMs: Date.now() };
     },
-    [base, view, cursor, pause.everyMs],
+    [base, view, name, id, cursor, pause.everyMs],
     pause.everyMs,
   );
   if (!data) return <Waiting fault={fault} />;
   const change: Change = async (action, target) => {
     try {
-      const { changed } = await call<V1['changedCalls']>(`${base}/${action}`, {
-        method: 'POST',
-        ...(target && { body: { function: target.function, id: target.id } }),
-      });
+      const { changed } = target
+        ? await changeShown(base, action, target)
+        : await call<V1['changedCalls']>(`${base}/${action}`, { method: 'POST' });
       notify({ text: outcomes[action][changed ? 0 : 1] });
     } catch (error) {
       notifyWriteError(error, `${action} the ${target ? 'call' : 'calls'}`);
@@ -90,7 +96,31 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
           name="Show"
           options={views}
           value={view}
-          onChange={(path) => navigate({ path, options: {} })}
+          onChange={(path) => navigate({ path, options: filter })}
+        />
+        <input
+          id="search"
+          class="mono"
+          type="search"
+          aria-label="Function"
+          placeholder="Function"
+          spellcheck={false}
+          value={name}
+          onInput={(event) =>
+            navigate({ options: { id, function: event.currentTarget.value.trim() } }, 'replace')
+          }
+        />
+        <input
+          class="mono"
+          type="search"
+          aria-label="Call ID"
+          placeholder="Whole ID"
+          spellcheck={false}
+          disabled={!name}
+          value={id}
+          onInput={(event) =>
+            navigate({ options: { function: name, id: event.currentTarget.value } }, 'replace')
+          }
         />
         <Freshness {...pause} atMs={data.atMs} />
       </div>
@@ -112,7 +142,7 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
       )}
       {data.calls.length === 0 ? (
         <p class="hint">
-          There are no {view || 'scheduled'} calls
+          There are no {view || 'scheduled'} calls{name && ' that match'}
           {cursor || data.next_cursor ? ' on this page.' : '.'}
         </p>
       ) : (
@@ -127,14 +157,47 @@ function Calls({ tenant, mayResume }: { tenant: string; mayResume: boolean }): J
   );
 }
 
+/**
+ * Changes a call only if the application has not replaced it since it was shown. Each attempt and each
+ * period changes the version too, so this compares what the application chose.
+ */
+async function changeShown(base: string, action: string, shown: Call): Promise<V1['changedCalls']> {
+  const id = { function: shown.function, id: shown.id };
+  for (let tries = 0, version = shown.version; tries < triesMax; tries++) {
+    const body = { ...id, version };
+    const result = await call<V1['changedCalls']>(`${base}/${action}`, { method: 'POST', body });
+    if (result.changed) return result;
+    const [current] = (await readPage(base, '', id).catch(asRefusal)).calls;
+    if (!current || current.version === version) return result;
+    const hasFixedTime = !shown.every_ms && current.state !== 'failed';
+    if (
+      JSON.stringify([current.input, current.every_ms]) !==
+        JSON.stringify([shown.input, shown.every_ms]) ||
+      (hasFixedTime && current.scheduled_at !== shown.scheduled_at)
+    )
+      throw new Error(
+        'the application has replaced it since it was shown, so nothing was changed.',
+      );
+    version = current.version;
+  }
+  throw new Error('it keeps changing, so nothing was changed. Try again.');
+}
+
 /** The service has no index of the calls that are still retried, so their view searches several pages. */
-async function readPage(base: string, view: string, from: string | undefined, signal: AbortSignal) {
+async function readPage(
+  base: string,
+  view: string,
+  filter: object,
+  from?: string,
+  signal?: AbortSignal,
+) {
   for (let [cursor, pages] = [from, 1]; ; pages++) {
     const query = new URLSearchParams({
+      ...filter,
       ...(view === 'failed' && { failed: '1' }),
       ...(cursor && { cursor }),
     });
-    const page = await call<V1['scheduledCalls']>(`${base}?${query}`, { signal });
+    const page = await call<V1['scheduledCalls']>(`${base}?${query}`, signal && { signal });
     const calls = page.calls.filter(({ error }) => view !== 'failing' || error !== null);
     if (calls.length > 0 || !page.next_cursor || pages === searchedPagesMax)
       return { ...page, calls };
@@ -153,8 +216,8 @@ function Row({ item, change }: { item: Call; change: Change }): JSX.Element {
         <div>
           <bdi class="mono">{name}</bdi> <span class="soft">{item.kind}</span>
         </div>
-        {item.input !== undefined && <Text label="Input" text={JSON.stringify(item.input)} />}
         {error && <Text label="Error" text={error} />}
+        {item.input !== undefined && <Text label="Input" text={JSON.stringify(item.input)} />}
       </td>
       <td>
         <Badge state={state} />
@@ -181,17 +244,20 @@ function Row({ item, change }: { item: Call; change: Change }): JSX.Element {
   );
 }
 
-/** Hides secrets as in a key's value. */
+/** Hides secrets as in a key's value, and the end of a long text. */
 function Text({ label, text }: { label: string; text: string }): JSX.Element {
   const [isRevealed, setRevealed] = useState(false);
-  const shown = isRevealed ? text : isSecretText(text) ? mask : maskText(text);
+  const masked = isSecretText(text) ? mask : maskText(text);
+  const cut =
+    masked.length > shownCharactersMax ? `${masked.slice(0, shownCharactersMax)}…` : masked;
+  const shown = isRevealed ? text : cut;
   return (
     <div>
       <span class="soft">{label}: </span>
       <bdi class="mono">{shown}</bdi>{' '}
       {shown !== text && (
         <button type="button" class="plain" onClick={() => setRevealed(true)}>
-          Reveal
+          {masked === text ? 'Show all' : 'Reveal'}
         </button>
       )}
     </div>

@@ -9,11 +9,13 @@ import { Field, Form, type Submit } from '../../shared/form.tsx';
 import { notify } from '../../shared/toasts.tsx';
 import { NameField } from './new-tenant.tsx';
 import type { TenantDialogProps } from './regions.tsx';
+import { requireSameId } from './same-id.ts';
 
 export function CloneTenant({ tenant, onChanged, onClose }: TenantDialogProps): JSX.Element {
   const clone: Submit = async ({ name = '', at }, closed) => {
     const body = { as: name, ...(at && { at: new Date(at).toISOString() }) };
     const url = `${adminBase}/tenants/${tenant.name}/clone`;
+    await requireSameId(tenant);
     const { state } = await call<Tenant>(url, { method: 'POST', body });
     const isReady = state === 'active';
     notify({

@@ -5,13 +5,13 @@ import { useState } from 'preact/hooks';
 import type { Overview } from '../../../src/common/protocol/responses/overview.ts';
 import type { Tenant } from '../../../src/common/protocol/responses/tenant.ts';
 import { caller } from '../../core/caller.ts';
+import { failureText } from '../../core/outcome.ts';
 import { currentView } from '../../core/route.ts';
 import {
   adminBase,
   baseOf,
   call,
   hostTenant,
-  isRetryable,
   type RequestError,
   recheckTenant,
   send,
@@ -26,7 +26,7 @@ import { count, size } from '../../shared/text.ts';
 import { notify, notifyError } from '../../shared/toasts.tsx';
 import { mebibyte, quotaMaxMiB } from './limits.tsx';
 import { pendingText, type Scope } from './registry.ts';
-import { hasSameId } from './same-id.ts';
+import { requireSameId } from './same-id.ts';
 
 interface FreeSpaceProps {
   readonly tenant: string;
@@ -46,6 +46,7 @@ function FreeSpace(props: FreeSpaceProps): JSX.Element {
   const limitMiB = Math.floor(limitBytes / mebibyte);
   const raise: Submit = async ({ quota }, closed) => {
     const bytes = Number(quota) * mebibyte;
+    if (id !== undefined) await requireSameId({ name: tenant, id });
     const { isPending } = await setQuota(tenant, bytes);
     const done = `The quota of ${tenant} is now ${size(bytes)}.`;
     notify({ text: isPending ? pendingText(tenant) : done });
@@ -180,14 +181,13 @@ async function compactHistory(tenant: string, id: string | undefined): Promise<v
   const action = 'Compact and delete history';
   if (!(await confirmAction({ action, detail, tenant, requiresName: 'in-production' }, origin)))
     return;
-  if (id !== undefined && !(await hasSameId(tenant, id))) return;
+  if (id !== undefined) await requireSameId({ name: tenant, id });
   try {
     await post(tenant, '/v1/compact', { revision, physical: true });
   } catch (error) {
-    if (isRetryable(error as RequestError))
-      return notifyError(error, `The history of ${tenant} may or may not have been compacted`);
     // The history is already gone, but the alarm may still be raised.
-    if ((error as RequestError).code !== 'compacted') throw error;
+    if ((error as RequestError).code !== 'compacted')
+      return notify({ text: failureText(error, `Compacting ${tenant}`), isError: true });
   }
   await allowWrites(tenant).catch((error) =>
     notifyError(

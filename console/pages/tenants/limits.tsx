@@ -1,10 +1,12 @@
 /** The form for a tenant's size, limits and labels. */
 
 import type { JSX } from 'preact';
+import type { Overview } from '../../../src/common/protocol/responses/overview.ts';
 import type { Tenant } from '../../../src/common/protocol/responses/tenant.ts';
 import { draftMap } from '../../core/draft-map.ts';
+import { baseOf, call } from '../../core/service.ts';
 import { Field, Form } from '../../shared/form.tsx';
-import { count, pluralize } from '../../shared/text.ts';
+import { count, pluralize, size } from '../../shared/text.ts';
 import { notify } from '../../shared/toasts.tsx';
 import { labelsPatch, textOfLabels } from './labels.ts';
 import { patchTenant, pendingText } from './registry.ts';
@@ -22,11 +24,37 @@ interface LimitsProps {
 
 type Fields = Readonly<Record<'size' | 'data' | 'rate' | 'history' | 'labels', string>>;
 
-/** By tenant ID. A draft applies only to the revision of the settings that it started from. */
-const drafts = draftMap<{ readonly revision: number; readonly fields: Fields }>();
+/** By tenant ID. A draft applies only to the settings that it started from, which `base` has as JSON. */
+const drafts = draftMap<{ readonly base: string; readonly fields: Fields }>();
+
+/** Returns the question to ask if the new quota, or the default for null, may stop the tenant's writes. */
+async function quotaWarning({ name, usage }: Tenant, quota: number | null): Promise<string | null> {
+  // The registry's figure can be a day old, but only an operator may ask the tenant.
+  const overview = await call<Overview>(`${baseOf(name)}/v1/overview`).catch(() => null);
+  const bytes = overview?.storage?.bytes ?? usage?.bytes ?? 0;
+  if (bytes < (quota ?? mebibyte)) return null;
+  const limit = quota === null ? "If that exceeds the deployment's default" : `With ${size(quota)}`;
+  return `${name} uses ${size(bytes)}. ${limit}, it will reject writes that add data.`;
+}
+
+/** Returns the action and the consequence of each change in `patch` that needs a confirmation. */
+async function questionsFor(tenant: Tenant, patch: Partial<Tenant>): Promise<[string, string][]> {
+  const { name, size: members } = tenant;
+  const { quota_bytes: quota, history } = patch;
+  const questions = {
+    'Resize tenant':
+      patch.size && `${name} will have ${pluralize(patch.size, 'member')} instead of ${members}.`,
+    'Limit history':
+      history !== undefined &&
+      history !== 'all' &&
+      `Old revisions of ${name} may be deleted permanently.`,
+    'Change quota': quota !== undefined && (await quotaWarning(tenant, quota)),
+  };
+  return Object.entries(questions).filter((pair): pair is [string, string] => Boolean(pair[1]));
+}
 
 export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): JSX.Element {
-  const { name, id, revision, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
+  const { name, id, labels, quota_bytes: quota, requests_per_second: rate } = tenant;
   const shownQuota = quota === null ? '' : String(Number((quota / mebibyte).toFixed(1)));
   const stored: Fields = {
     size: String(tenant.size),
@@ -35,14 +63,15 @@ export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): 
     history: tenant.history ?? '',
     labels: textOfLabels(labels),
   };
+  const base = JSON.stringify(stored);
   const currentFields = () => {
     const draft = drafts.get(id);
-    return draft?.revision === revision ? draft.fields : stored;
+    return draft?.base === base ? draft.fields : stored;
   };
   const fields = currentFields();
-  const isEdited = JSON.stringify(fields) !== JSON.stringify(stored);
+  const isEdited = JSON.stringify(fields) !== base;
   const change = (field: keyof Fields, value: string) =>
-    drafts.set(id, { revision, fields: { ...currentFields(), [field]: value } });
+    drafts.set(id, { base, fields: { ...currentFields(), [field]: value } });
   const bind = (field: keyof Fields) => ({
     value: fields[field],
     onInput: (event: { currentTarget: { value: string } }) =>
@@ -65,13 +94,10 @@ export function Limits({ tenant, isResizable, changed, confirm }: LimitsProps): 
       ),
       ['labels', labelsPatch(labels, fields.labels)],
     ]);
-    const resize = `${name} will have ${pluralize(wanted.size, 'member')} instead of ${tenant.size}.`;
-    if (patch.size && !(await confirm('Resize tenant', resize))) return;
-    const loss = `Old revisions of ${name} may be deleted permanently.`;
-    const mayCompact = 'history' in patch && patch.history !== 'all';
-    if (mayCompact && !(await confirm('Limit history', loss))) return;
+    for (const [action, detail] of await questionsFor(tenant, patch))
+      if (!(await confirm(action, detail))) return;
     const saved = await patchTenant(tenant, patch);
-    if (saved?.data.revision === revision) discard();
+    if (saved) discard();
     const done = `Saved the settings of ${name}. ${saved?.data.warning ?? ''}`;
     if (saved) notify({ text: saved.isPending && !saved.data.move ? pendingText(name) : done });
     changed();

@@ -13,7 +13,7 @@ import { patchTenant } from './registry.ts';
 /** The part of a tenant's record that describes where it runs. */
 export type Placement = Pick<
   Tenant,
-  'name' | 'revision' | 'size' | 'regions' | 'replicas' | 'local_reads' | 'warning' | 'move'
+  'name' | 'id' | 'revision' | 'size' | 'regions' | 'replicas' | 'local_reads' | 'warning' | 'move'
 >;
 
 interface RegionFieldsProps {

@@ -6,6 +6,7 @@ import { defaultTenant, hrefOf } from '../../core/route.ts';
 import { adminBase, call, type RequestError, send } from '../../core/service.ts';
 import { type State, toneClass } from '../../shared/states.ts';
 import { notify } from '../../shared/toasts.tsx';
+import { requireSameId } from './same-id.ts';
 
 /** `default`, or `_system` for the registry and its operator tokens. */
 export type BuiltIn = Pick<Tenant, 'name' | 'attention' | 'region_risk'>;
@@ -197,19 +198,33 @@ export const advice = ({ name, state, attention = [], region_risk }: Partial<Ten
  * Changes a tenant's settings, unless they have changed since the form was loaded. In that case, it
  * notifies the user and returns null. Either way, the caller must reload the tenant.
  */
-export async function patchTenant(
-  { name, revision }: Pick<Tenant, 'name' | 'revision'>,
-  body: object,
-) {
+export async function patchTenant(tenant: Pick<Tenant, 'name' | 'id' | 'revision'>, body: object) {
+  const { name, revision } = tenant;
+  // A new tenant of this name can have the same revision.
+  const current = await requireSameId(tenant);
+  // The other change can be the user's own, after a lost response.
+  if (current && current.revision !== revision && hasPatch(current, body))
+    return { data: current, isPending: current.attention?.includes('unfinished') ?? false };
   const headers = { 'if-match': `"${revision}"` };
   try {
     return await send<Tenant>(`${adminBase}/tenants/${name}`, { method: 'PATCH', headers, body });
   } catch (error) {
     if ((error as RequestError).code !== 'precondition-failed') throw error;
-    const text = `Nothing was saved, because someone else has changed the settings of ${name}. Check the current settings, and make your change again.`;
+    const text = `Nothing was saved, because the settings of ${name} have changed in the meantime. Check the current settings, and make your change again.`;
     notify({ text, isError: true });
     return null;
   }
+}
+
+/** Returns whether a merge patch would leave `record` as it is. */
+function hasPatch(record: object, patch: object): boolean {
+  return Object.entries(patch).every(([field, wanted]) => {
+    const value = (record as Record<string, unknown>)[field] ?? null;
+    if (wanted === null) return value === null || String(value) === '';
+    if (typeof wanted !== 'object' || Array.isArray(wanted))
+      return String(value) === String(wanted);
+    return hasPatch(value ?? {}, wanted);
+  });
 }
 
 /** The API's advice about a name that is taken is meant for programs, so a form gives its own. */

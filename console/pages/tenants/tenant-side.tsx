@@ -3,6 +3,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Tenant } from '../../../src/common/protocol/responses/tenant.ts';
+import { focusContainer } from '../../core/focus-keeper.ts';
 import { currentView, defaultTenant, hrefOf, navigate } from '../../core/route.ts';
 import { adminBase, call, type RequestError, send } from '../../core/service.ts';
 import { Badge } from '../../shared/badge.tsx';
@@ -29,7 +30,7 @@ import {
   type Scope,
 } from './registry.ts';
 import { ChangeReplicas, localReadsText } from './replicas.tsx';
-import { hasSameId } from './same-id.ts';
+import { requireSameId } from './same-id.ts';
 
 interface TenantSideProps {
   readonly tenant: Tenant;
@@ -49,6 +50,8 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
   const url = `${adminBase}/tenants/${name}`;
   const attempt = async (done: string, method: string, path = '', body?: object) => {
     try {
+      // An undelete names the ID in its body.
+      if (state !== 'deleted') await requireSameId(tenant);
       const { isPending } = await send(`${url}${path}`, { method, ...(body && { body }) });
       notify({ text: isPending ? pendingText(name) : done });
     } catch (error) {
@@ -56,13 +59,10 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
     }
     changed();
   };
-  const confirm = async (action: string, detail: string) => {
+  const confirm = (action: string, detail: string) => {
     // Only an operator may query whether a tenant is in production.
     const requiresName = scope === 'operator' ? 'in-production' : 'always';
-    return (
-      (await confirmAction({ action, detail, tenant: name, requiresName })) &&
-      (await hasSameId(name, id))
-    );
+    return confirmAction({ action, detail, tenant: name, requiresName });
   };
   const suspend = async () => {
     if (
@@ -102,7 +102,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
   };
   const dialogProps = { tenant, confirm, onChanged: changed, onClose: () => setDialog(null) };
   return (
-    <aside class="tenants-side" aria-label={name}>
+    <aside class="tenants-side" aria-label={name} ref={takeFocus}>
       <header>
         <h1>{name}</h1>
         <Badge state={displayState(tenant)} />
@@ -163,14 +163,6 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       )}
       {state !== 'deleted' && !tenant.implicit && mayWrite && (
         <>
-          {/* The forms save with If-Match, so they start over with the values of each revision. */}
-          <Limits
-            key={revision}
-            isResizable={hasRegions || !isDefault}
-            tenant={tenant}
-            changed={changed}
-            confirm={confirm}
-          />
           <div class="after">
             {state !== 'creating' && mayReplace && (
               <button type="button" onClick={() => setDialog('clone')}>
@@ -207,9 +199,16 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
               </button>
             )}
           </div>
+          <Limits
+            isResizable={hasRegions || !isDefault}
+            tenant={tenant}
+            changed={changed}
+            confirm={confirm}
+          />
         </>
       )}
       {dialog === 'clone' && <CloneTenant {...dialogProps} />}
+      {/* These forms save with If-Match, so they start over with the values of each revision. */}
       {dialog === 'regions' && <ChangeRegions key={revision} {...dialogProps} />}
       {dialog === 'replicas' && (
         <ChangeReplicas key={revision} {...dialogProps} hasRegions={hasRegions} />
@@ -218,6 +217,7 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
         <NewToken
           tenant={name}
           isLink
+          check={() => requireSameId(tenant)}
           onClose={dialogProps.onClose}
           onCreated={(created) => {
             setCreated(created);
@@ -227,6 +227,11 @@ export function TenantSide({ tenant, scope, hasRegions, changed }: TenantSidePro
       )}
     </aside>
   );
+}
+
+/** The panel follows the whole list in the tab order, so it takes the focus, unless the user is typing. */
+function takeFocus(panel: HTMLElement | null): void {
+  if (!document.activeElement?.matches('input[type=search]')) focusContainer(panel);
 }
 
 function TenantFacts({

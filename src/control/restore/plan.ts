@@ -121,7 +121,10 @@ async function planTenant(
       return itemWith(note.isIncomplete ? 'failed' : 'skipped', note);
     }
     const state = entry.record?.tenant.state ?? 'active';
-    const stateNote = state !== 'active' && !entry.isSuperseded && infoNote(`it stays ${state}`);
+    // A deleted tenant, such as the data from before a restore, can share its name with a live one.
+    const subject = state === 'deleted' ? `the deleted copy with the ID ${entry.id}` : 'it';
+    const stateNote =
+      state !== 'active' && !entry.isSuperseded && infoNote(`${subject} stays ${state}`);
     const replacing =
       replaces &&
       !isDeletedEntry(entry) &&

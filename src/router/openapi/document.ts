@@ -164,7 +164,10 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: OperationDoc)
   const add = (parameter: Omit<Parameter, 'description'>) =>
     found.set(`${parameter.in} ${parameter.name}`, {
       ...parameter,
-      description: parameterTexts[parameter.name] ?? '',
+      description:
+        parameterTexts[`${areaOf(rows[0].path)}.${parameter.name}`] ??
+        parameterTexts[parameter.name] ??
+        '',
       ...exampleOf(parameter.name, parameter.schema),
     });
   for (const { path, query, headers = [], when } of rows) {

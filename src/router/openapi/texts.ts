@@ -19,6 +19,7 @@ export const groups: readonly { readonly name: string; readonly tags: readonly s
   { name: 'Deployment', tags: ['admin'] },
 ];
 
+/** Keyed like `fieldTexts`. A text without an area must be true of every route that has the parameter. */
 export const parameterTexts: Readonly<Record<string, string>> = {
   accept:
     'The media type of the response. If a generated client omits this header, set it yourself',
@@ -40,9 +41,13 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   failed: 'Return only calls that have failed for good',
   failing: 'Return only jobs whose last attempt failed',
   fresh: 'Query the members for their current usage, which wakes them',
-  from: 'The first revision. `/v1/changes` also accepts a time, and `/admin/usage` takes a day. By default, a watch starts now',
+  'changes.from': 'The first revision, or a time',
+  'usage.from': 'The first day, in UTC',
+  'watch.from': 'The first revision. By default, the watch starts now',
   function: 'Return only the calls of this procedure or task',
-  id: 'Select the tenant with this ID, which is never reused. With `function`, select a scheduled call',
+  'scheduled.id': 'With `function`: return only the call with this ID',
+  'tenants.id': 'Select the tenant with this ID, which is never reused',
+  'usage.id': 'Return only the usage of the tenant with this ID',
   include: 'Also list the tenant `default`, the `implicit` tenants, or `all` of them',
   key: 'A single key',
   key64: 'A single key, encoded as base64url',
@@ -58,8 +63,10 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   only: 'Return only this type of event',
   name: 'The name of the key',
   order: 'The sort order',
-  prefix:
+  prefix: 'Select all keys with this prefix. An empty prefix selects every key',
+  'kv.prefix':
     'Select all keys with this prefix. An empty prefix selects every key, but a delete refuses it',
+  'locks.prefix': 'Return only the locks and elections whose names have this prefix',
   production: 'Include whether the tenant has the label `production`',
   prev: 'Include the previous item',
   progress: 'Send the current revision every ten minutes while the watch is idle',
@@ -67,19 +74,24 @@ export const parameterTexts: Readonly<Record<string, string>> = {
   revision: 'Read the keys as of this revision',
   search:
     'Return only tenants whose name or labels contain each of these words, ignoring case. A word can also be the whole `id` or `origin.id`.',
-  sort: 'The field to sort by. Only lists sorted by key support cursors',
+  'kv.sort': 'The field to sort by. Only lists sorted by key support cursors',
+  'tenants.sort': 'The field to sort by. Only lists sorted by name support cursors',
   start: 'The start of the key range, inclusive',
   state: 'Return only tenants in this state',
   ticket: 'A ticket, instead of the Authorization header',
   timeout: 'The request timeout. The default is 5 s, and the maximum is 60 s',
-  to: 'The last revision, time or day',
+  'changes.to': 'The last revision, or a time',
+  'usage.to': 'The last day, in UTC',
   ttl: 'Delete the key after this time, such as `500ms` or `30d`. A bare number means seconds',
   value_bytes: 'Truncate values to this many bytes. `size` gives the full length',
   via: 'The member that serves the read or the watch',
   tenant: 'List all backups of this tenant',
   'idempotency-key': 'A write is applied only once, no matter how often it is sent with this key',
   'if-match':
-    'Proceed only if the key was last modified at this revision, given in quotes. Use `*` to require only that the key exists. For a lock, pass its token',
+    'Proceed only if the key was last modified at this revision, given in quotes. Use `*` to require only that the key exists',
+  'elections.if-match': "The leader's fencing token, in quotes",
+  'locks.if-match': "The holder's fencing token, in quotes",
+  'tenants.if-match': "Proceed only if the tenant's record has this `revision`, given in quotes",
   'if-none-match':
     'Proceed only if the key does not have this revision, in quotes, or with `*` if it does not exist',
   'kv-consistency': 'Same as the `consistency` parameter',

@@ -18,6 +18,8 @@ import { requestObject } from '../routing/request-object.ts';
 import { idempotencyMarkOf } from './keys/idempotency.ts';
 import { sendIncrements } from './keys/increment.ts';
 
+type Step = MessageInitShape<typeof CallStepSchema>;
+
 const limitMax = 200;
 export const scheduledQuery = {
   function: text,
@@ -38,7 +40,10 @@ export const callIdFields = {
     ),
   ),
 };
-export const callIdBody = requestObject(callIdFields);
+export const callIdBody = requestObject({
+  ...callIdFields,
+  version: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
+});
 
 export async function listCalls(
   call: Call,
@@ -57,29 +62,34 @@ export async function listCalls(
 export async function changeCall(
   call: Call,
   action: 'retry' | 'cancel',
-  id: v.InferOutput<typeof callIdBody>,
+  { version, ...id }: v.InferOutput<typeof callIdBody>,
   bodyText: string,
 ): Promise<Response> {
   const mark = await idempotencyMarkOf(call, bodyText);
   // The command would make a tenant that has never scheduled a call adopt the newest rules.
   const { home } = await readPage(call, {});
   if (!home) return json({ changed: false });
-  return sendStep(call, { ...id, action: { case: action, value: true } }, mark);
+  const steps: Step[] = [{ ...id, action: { case: action, value: true } }];
+  if (version !== undefined) steps.unshift({ ...id, action: { case: 'expect', value: version } });
+  return sendSteps(call, steps, mark).catch((error: unknown) => {
+    if (!(error instanceof Refusal) || error.storeError !== 'CallChanged') throw error;
+    return json({ changed: false });
+  });
 }
 
 export async function resumeCalls(call: Call): Promise<Response> {
   const mark = await idempotencyMarkOf(call);
   const { held, here } = await readPage(call, {});
   if (held === 'none' || !here) return json({ changed: false });
-  return sendStep(call, { action: { case: 'resume', value: here } }, mark);
+  return sendSteps(call, [{ action: { case: 'resume', value: here } }], mark);
 }
 
-async function sendStep(
+async function sendSteps(
   call: Call,
-  step: MessageInitShape<typeof CallStepSchema>,
+  calls: Step[],
   mark: IdempotencyMark | null,
 ): Promise<Response> {
-  const command = create(IncrementsSchema, { txn: {}, calls: [step] });
+  const command = create(IncrementsSchema, { txn: {}, calls });
   const { message, headers } = await sendIncrements(call, command, mark);
   return json({ changed: message.changedCalls > 0 }, headers);
 }

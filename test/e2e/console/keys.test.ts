@@ -676,7 +676,7 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
 
   it('is duplicated, moved, synced and deleted with its key', async () => {
     const { db, kv, state, becomes, keys } = setUp('meta-folders');
-    await kv.put('old/a', 'x', { metadata: 1, expirationTtl: 3_600 });
+    await kv.put('old/a', 'x', { metadata: 1, expirationTtl: 7_200 });
     const original = await state('old/a');
     // With their companions, these keys need a large transaction.
     await Promise.all(
@@ -700,7 +700,7 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
 
       await transfer('old/', 'Move or rename', 'Destination folder', 'new');
       await press(page, 'Preview changes');
-      await page.getByText('new/a (with metadata)').waitFor();
+      await page.getByText('new/a (keeps its expiry, with metadata)').waitFor();
       await press(page, 'Delete 43 keys, write 42');
       await confirm(page, 'Delete 43 keys, write 42');
       await page.getByText('Moved.').waitFor();
@@ -715,7 +715,8 @@ describe.skipIf(isBrowserMissing)('Workers KV metadata', () => {
       await transfer('twin/', 'Sync from a tenant', 'Source folder', 'old');
       await page.getByLabel('Also delete keys').check();
       await press(page, 'Preview changes');
-      await press(page, 'Write 41 changes');
+      // twin/a differs only by its deadline.
+      await press(page, 'Write 42 changes');
       await page.getByText('Synced from').waitFor();
       expect(await state('twin/k0')).toEqual(['y', 0, null]);
       expect(await state('twin/a')).toEqual(['x', 1, expect.any(Number)]);

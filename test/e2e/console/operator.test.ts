@@ -226,6 +226,35 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
     expect((await callApi('GET', '/t/shop/v1/kv/orders/7')).value).toBe('7');
   });
 
+  it('finish a recovery after a client has written first, and after the notice was dismissed', async () => {
+    await restart('written', backups);
+    await callApi('PUT', '/admin/tenants/shop');
+    await callApi('PUT', '/t/shop/v1/kv/early', 1);
+    await open('deployment/', async (page) => {
+      await card(page, 'Health').getByText('The backups have not been restored').waitFor();
+      await page.keyboard.press('9');
+      await page.getByText('not restored', { exact: true }).first().waitFor();
+      await press(page, 'Continue without restoring');
+      await press(page, 'Continue without restoring');
+      await card(page, 'Restore the deployment').waitFor({ state: 'detached' });
+      await press(page, 'Restore all tenants…');
+      const dialog = page.getByRole('dialog');
+      await dialog
+        .getByRole('button', { name: 'Continue' })
+        .or(dialog.getByRole('checkbox'))
+        .waitFor();
+      if (await dialog.getByLabel('Deployment').isVisible()) await press(page, 'Continue');
+      await dialog.getByText('run the restore again with --replace').first().waitFor();
+      await page.getByLabel('Replace tenants that have been written to').check();
+      await dialog.getByText('it replaces the tenant').first().waitFor();
+      await press(page, 'Start the restore');
+      await page.getByLabel('Confirmation').fill('replace');
+      await page.keyboard.press('Enter');
+      await card(page, 'The restore has finished').getByText('0 failed').waitFor();
+    });
+    expect((await callApi('GET', '/t/shop/v1/kv/orders/7')).value).toBe('7');
+  });
+
   it('show the current encryption key, and the key of each verified backup', async () => {
     const key = backupKey(1);
     const keys = { QUORATE_BACKUP_KEYS: `${key.text},none` };

@@ -244,7 +244,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       const confirm = 'Compact and delete history';
       await page.route('**/v1/compact', (route) => route.abort(), { times: 1 });
       await press(page, 'Compact history…');
-      await pressForNote(page, confirm, 'may or may not have been compacted');
+      await pressForNote(page, confirm, 'may or may not have succeeded');
 
       await page.route('**/v1/compact', (route) => route.fulfill({ json: {} }));
       await page.route('**/maintenance/alarm', (route) =>

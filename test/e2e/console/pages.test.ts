@@ -363,7 +363,7 @@ describe.skipIf(isBrowserMissing)('the console', () => {
       await callApi('DELETE', '/admin/tenants/reused');
       await callApi('PUT', '/admin/tenants/reused');
       await button(page, 'Suspend tenant').click();
-      await page.getByText('Nothing was changed, because reused is now another tenant').waitFor();
+      await page.getByText('reused is now another tenant, so nothing was changed').waitFor();
     });
     expect(await callApi('GET', '/admin/tenants/reused')).toMatchObject({ state: 'active' });
   });

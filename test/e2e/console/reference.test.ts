@@ -76,6 +76,33 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     });
   });
 
+  it('opens with its contents on a phone, returns to the results, and scrolls to the current section', () =>
+    withPage(browser, `${server.url}/docs/`, async (page) => {
+      await page.setViewportSize({ width: 390, height: 800 });
+      const contents = page.getByRole('navigation', { name: 'Contents' });
+      await contents.getByRole('link', { name: 'Scheduled work' }).waitFor();
+      await page.getByRole('searchbox').fill('take a lock');
+      const result = contents.getByRole('link', { name: /^Take a lock/ }).first();
+      await result.click();
+      await result.waitFor({ state: 'hidden' });
+      await page.goBack();
+      await result.click();
+      await page.setViewportSize({ width: 1280, height: 800 });
+      const heading = page.locator('#take-a-lock');
+      await heading.and(page.locator(':focus')).waitFor();
+      await page.getByRole('main').evaluate((main) => main.scrollTo(0, 0));
+      await result.click();
+      await expect.poll(async () => (await heading.boundingBox())?.y).toBeLessThan(400);
+    }));
+
+  it("describes a parameter in its route's own words", async () => {
+    const { paths } = await (await fetch(`${server.url}/openapi.json`)).json();
+    const textOf = ({ parameters }, name) =>
+      parameters.find((each) => each.name === name).description;
+    expect(textOf(paths['/admin/tenants/{name}'].patch, 'if-match')).toContain("tenant's record");
+    expect(textOf(paths['/admin/usage'].get, 'from')).toBe('The first day, in UTC');
+  });
+
   it('reports an unknown address', async () => {
     await withPage(browser, `${server.url}/docs/#/no-such-page/`, async (page) => {
       await page.getByRole('heading', { level: 1, name: 'Page not found' }).waitFor();

@@ -30,7 +30,7 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
       await page.getByLabel('Requests per second').fill('500');
       await callApi('PATCH', '/admin/tenants/acme', { requests_per_second: 900 });
       await button(page, 'Save').click();
-      await page.getByText('someone else has changed the settings of acme').waitFor();
+      await page.getByText('the settings of acme have changed in the meantime').waitFor();
       await expect.poll(() => page.getByLabel('Requests per second').inputValue()).toBe('900');
       await button(page, 'Dismiss').click();
 

@@ -70,6 +70,33 @@ describe.skipIf(isBrowserMissing)('the page of scheduled calls', () => {
     });
   });
 
+  it('finds a call by its function and ID, and cancels only the call that it has shown', async () => {
+    await site.callApi('POST', '/t/raced/v1/restore', backup);
+    const { scheduled } = site.clientOf('raced');
+    await site.open('console/#/t/raced/scheduled/', async (page) => {
+      // The page sees an earlier call of this ID, which the application has replaced since.
+      const seen = async (route) => {
+        const json = await (await route.fetch()).json();
+        json.calls = json.calls.map((call) => ({
+          ...call,
+          input: 'x'.repeat(5_000),
+          version: call.version + 1,
+        }));
+        await route.fulfill({ json });
+      };
+      await page.route(/v1\/scheduled\?/, seen);
+      await page.getByLabel('Function').fill('send');
+      await page.getByLabel('Call ID').fill('digest');
+      await page.getByRole('row').filter({ hasText: 'order-7' }).waitFor({ state: 'detached' });
+      await button(page, 'Show all').waitFor();
+      await button(page, 'Delete').click();
+      await page.unrouteAll({ behavior: 'wait' });
+      await confirm(page, 'Delete call');
+      await page.getByText('the application has replaced it').waitFor();
+    });
+    expect(await scheduled.get('send', 'digest')).not.toBeNull();
+  });
+
   it('offers only what the token allows', async () => {
     await site.callApi('POST', '/t/other/v1/restore', backup);
     const tokenOf = async (scope: string) =>

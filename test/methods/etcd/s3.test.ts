@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { S3Files } from '../../../src/backup/s3.ts';
+import { isBrowserMissing, openBrowser, withPage } from '../../support/browser.ts';
 import { type Seaweed, startSeaweed } from '../../support/seaweed.ts';
 import { type Server, startServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
@@ -121,6 +122,32 @@ describe.skipIf(!isInstalled)('SeaweedFS', () => {
     await call(server, 'POST', '/admin/tenants/acme/restore', body);
     expect((await call(server, 'GET', '/t/acme/v1/kv/4')) === values[4]).toBe(true);
   });
+
+  it.skipIf(isBrowserMissing)(
+    'the console verifies and restores a backup from the bucket',
+    async () => {
+      const variables = {
+        ...keys,
+        AWS_ENDPOINT_URL: http,
+        BACKUP_TO: 's3://plain/console',
+        BACKUP_EVERY: '1d',
+      };
+      const server = await deploy(['kept'], variables);
+      await firstResult(server);
+      const browser = await openBrowser();
+      onTestFinished(() => browser.close());
+      await withPage(browser, `${server.url}/console/#/backups/acme`, async (page) => {
+        await page.getByLabel('Token').fill('s');
+        await page.keyboard.press('Enter');
+        await page.getByRole('button', { name: 'Verify backups' }).click();
+        await page.getByRole('cell', { name: 'verified', exact: true }).waitFor();
+        await page.getByRole('button', { name: 'Restore…' }).click();
+        await page.getByRole('button', { name: 'Restore', exact: true }).click();
+        await page.getByRole('heading', { name: 'acme-restored' }).waitFor();
+      });
+      expect(await call(server, 'GET', '/t/acme-restored/v1/kv/0')).toBe('kept');
+    },
+  );
 
   it('the CLI trusts the private CA that the service was not given', async () => {
     const variables = { ...keys, AWS_ENDPOINT_URL: https };

@@ -49,6 +49,7 @@ export function ChangeHistory({
             <EntryRow
               key={entry.revision}
               store={store}
+              path={path}
               entry={entry}
               isKey={isKey}
               isCurrent={entry === current}
@@ -69,20 +70,25 @@ export function ChangeHistory({
 
 interface EntryProps {
   readonly store: Store;
+  readonly path: string;
   readonly entry: HistoryEntry;
   readonly isKey: boolean;
   readonly isCurrent: boolean;
 }
 
-function EntryRow({ store, entry, isKey, isCurrent }: EntryProps): JSX.Element | null {
+function EntryRow({ store, path, entry, isKey, isCurrent }: EntryProps): JSX.Element | null {
   const { revision, events, timeMs, who } = entry;
   const [first] = events;
   if (!first) return null;
   const isMany = events.length > 1;
   const { at, to } = revisionRange();
+  const folder = sharedFolder(events);
+  const narrowest = folder.length > path.length && store.mayRead(folder) ? folder : path;
   const open = () => {
     // The keys that a revision changed are those that differ from the revision before it.
-    if (isMany && !isKey) goTo({ at: revision - 1, to: revision < store.head ? revision : null });
+    // Their own folder opens, so that a revert leaves the keys of other writers alone.
+    if (isMany && !isKey)
+      goTo({ at: revision - 1, to: revision < store.head ? revision : null }, narrowest);
     else goTo({ at: revision === at ? null : revision, to }, isKey ? undefined : first.name);
   };
   const isFresh = timeMs !== null && Date.now() - timeMs < freshMs;
@@ -97,7 +103,7 @@ function EntryRow({ store, entry, isKey, isCurrent }: EntryProps): JSX.Element |
         <span class="moment-revision">rev {count(revision)}</span>
         {!isKey && (
           <span class="moment-name">
-            <bdi>{displayName(isMany ? `${sharedFolder(events)}…` : first.name)}</bdi>
+            <bdi>{displayName(isMany ? `${folder}…` : first.name)}</bdi>
           </span>
         )}
         <span class="moment-text">

@@ -33,7 +33,7 @@ export function FolderView({
   return (
     <>
       <Title path={path}>
-        <Actions store={store} path={path || store.scope.prefix} />
+        <FolderActions store={store} path={path || store.scope.prefix} />
       </Title>
       <p class="facts">
         {keyCount !== null && <span>{pluralize(keyCount, 'key')}</span>}
@@ -49,7 +49,13 @@ export function FolderView({
   );
 }
 
-function Actions({ store, path }: { readonly store: Store; readonly path: string }): JSX.Element {
+export function FolderActions({
+  store,
+  path,
+}: {
+  readonly store: Store;
+  readonly path: string;
+}): JSX.Element {
   const { at } = revisionRange();
   const { tenant } = store;
   const mayWrite = store.mayWrite(path) && at === null;

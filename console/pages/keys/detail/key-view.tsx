@@ -28,7 +28,7 @@ import { decodeValue, editableText, Revealed } from '../value/decode.ts';
 import { ValueDifference } from '../value/difference.tsx';
 import { TextCompare } from '../value/text-compare.tsx';
 import { comparedText, Reveal, ValueView } from '../value/value.tsx';
-import { recreation } from '../write/metadata.ts';
+import { recreation, recreationNote } from '../write/expiry.ts';
 import { executePlan } from '../write/plan.ts';
 import { ChangeHistory } from './change-history.tsx';
 import { LeaseTime } from './lease-time.tsx';
@@ -273,7 +273,7 @@ function PastValue({ store, then, now, metadata }: PastValueProps): JSX.Element 
           <span>
             {now
               ? `Overwrites the current value and metadata, and keeps the current expiry. If someone else changes the key in the meantime, nothing is written.`
-              : 'This key was deleted later.'}
+              : `This key was deleted later. ${recreationNote(then)}`}
           </span>
         </div>
       )}

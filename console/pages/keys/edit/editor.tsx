@@ -9,13 +9,14 @@ import { modifierName } from '../../../core/keyboard.ts';
 import { useBusy } from '../../../shared/busy.ts';
 import { focusOnMount } from '../../../shared/focus.ts';
 import { count } from '../../../shared/text.ts';
+import { notify } from '../../../shared/toasts.tsx';
 import type { Store } from '../state/store.ts';
 import { type Item, isSameValue } from '../state/wire.ts';
-import { isJson, merge, pretty } from '../text/json.ts';
+import { isValid, merge, pretty } from '../text/json.ts';
 import { withSpacingOf } from '../text/layout.ts';
 import { DifferenceText } from '../value/difference.tsx';
 import { HighlightedDiff } from '../value/text-compare.tsx';
-import { recreation } from '../write/metadata.ts';
+import { recreation, recreationNote } from '../write/expiry.ts';
 import { executePlan } from '../write/plan.ts';
 import type { Mutation } from '../write/steps.ts';
 import { counterWarning } from './counter-warning.ts';
@@ -35,6 +36,7 @@ const rowsMax = 28;
 
 export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
   const { seen, text, isCompact } = draft;
+  store.subscribe();
   const [isSaving, run] = useBusy();
   const stored = storedText(draft);
   const before = seen.text ?? '';
@@ -46,12 +48,16 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
   const isUnchanged = stored === before;
   const format = isCompact ? pretty : (text: string) => text;
   const closeEditor = () => setDraft(store, name, null);
+  // The new value can be the user's own, after a lost response.
+  const isSaved = hasConflict && !isUnchanged && now?.text === stored;
   // If the user has not typed anything yet, the editor switches to the newer value.
   useEffect(() => {
-    if (!hasConflict || !isUnchanged) return;
+    if (!hasConflict || !(isUnchanged || isSaved)) return;
     closeEditor();
-    if (now) edit(store);
-  }, [hasConflict, isUnchanged]);
+    if (isSaved) notify({ text: 'The key now has your value.', tenant: store.tenant });
+    else if (now) edit(store);
+  }, [hasConflict, isUnchanged, isSaved]);
+  const hasExpired = now === null && store.feed(name).entries.at(-1)?.who === 'lease';
   const metadata = store.metadataAt(seen, draft.at);
   const mutation = (base: Item | null, value: string): Mutation => {
     const after = new TextEncoder().encode(value);
@@ -73,7 +79,7 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
     closeEditor();
   };
   const fault =
-    isJson(before) && !isJson(text) ? jsonErrorText(text) : counterWarning(stored, before);
+    isValid(before) && !isValid(text) ? jsonErrorText(text) : counterWarning(stored, before);
   return (
     <form
       class={hasConflict && now ? 'editor is-overtaken' : 'editor'}
@@ -93,6 +99,7 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
         <EditConflict
           draft={draft}
           now={now}
+          hasExpired={hasExpired}
           onSave={(value) => save(now, value)}
           onLeave={closeEditor}
         />
@@ -141,12 +148,13 @@ export function Editor({ store, name, draft, now }: EditorProps): JSX.Element {
 interface EditConflictProps {
   readonly draft: Draft;
   readonly now: Item | null;
+  readonly hasExpired: boolean;
   /** Saves `value`, or the draft's text if `value` is omitted. */
   readonly onSave: (value?: string) => void;
   readonly onLeave: () => void;
 }
 
-function EditConflict({ draft, now, onSave, onLeave }: EditConflictProps): JSX.Element {
+function EditConflict({ draft, now, hasExpired, onSave, onLeave }: EditConflictProps): JSX.Element {
   const before = draft.seen.text ?? '';
   const mine = storedText(draft);
   const merged = now?.text ? merge(before, mine, now.text) : null;
@@ -156,13 +164,19 @@ function EditConflict({ draft, now, onSave, onLeave }: EditConflictProps): JSX.E
         <b>
           {now
             ? `Someone saved revision ${count(now.revision)} while you were editing.`
-            : 'Someone deleted this key while you were editing.'}
+            : `${hasExpired ? 'This key expired' : 'Someone deleted this key'} while you were editing.`}
         </b>{' '}
-        Your changes have not been saved.
+        Your changes have not been saved. {!now && recreationNote(draft.seen)}
       </p>
       <dl>
-        <dt>Their changes</dt>
-        <dd>{now ? <DifferenceText from={before} to={now.text} /> : 'deleted the key'}</dd>
+        {now && (
+          <>
+            <dt>Their changes</dt>
+            <dd>
+              <DifferenceText from={before} to={now.text} />
+            </dd>
+          </>
+        )}
         <dt>Your changes</dt>
         <dd>
           <DifferenceText from={before} to={mine} />

@@ -9,7 +9,7 @@ import { focusOnMount } from '../../../shared/focus.ts';
 import type { Store } from '../state/store.ts';
 import { closeTask, select, task } from '../state/view.ts';
 import { withLineEndsOf } from '../text/layout.ts';
-import { creation } from '../write/metadata.ts';
+import { creation } from '../write/expiry.ts';
 import { executePlan } from '../write/plan.ts';
 import { counterWarning } from './counter-warning.ts';
 import { hasUnsavedNewKey, type NewKeyDraft, newKeyOf, setNewKey } from './drafts.ts';
@@ -34,7 +34,9 @@ export function NewKey({ store }: { readonly store: Store }): JSX.Element | null
   const isTyped = hasUnsavedNewKey(store);
   // The watch can report the user's own key before the response does.
   const obstacle = isBusy ? null : obstacleTo(store, name);
-  const isReady = name !== '' && !obstacle && !isBusy;
+  // The field starts with the folder's path, which is not a name yet.
+  const isUnnamed = name === '' || (draft.name === template.name && draft.name.endsWith('/'));
+  const isReady = !isUnnamed && !obstacle && !isBusy;
   const encoded = () => new TextEncoder().encode(withLineEndsOf(template.text, text));
   const discard = () => {
     closeTask();
@@ -57,7 +59,7 @@ export function NewKey({ store }: { readonly store: Store }): JSX.Element | null
       class="editor new-key"
       onSubmit={(event) => {
         event.preventDefault();
-        run(create);
+        if (isReady) run(create);
       }}
       onKeyDown={(event) => {
         if (event.key !== 'Escape') return;
@@ -80,6 +82,7 @@ export function NewKey({ store }: { readonly store: Store }): JSX.Element | null
           onInput={(event) => change({ name: event.currentTarget.value })}
         />
       </label>
+      {isUnnamed && text !== '' && <p class="hint">Enter a name for the key.</p>}
       {obstacle && <p class="fault">{obstacle}</p>}
       <label>
         Value

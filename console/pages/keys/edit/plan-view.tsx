@@ -12,6 +12,7 @@ import { ValueDifference } from '../value/difference.tsx';
 import { InlineValue } from '../value/summary.tsx';
 import { Reveal } from '../value/value.tsx';
 import { writeLabel } from '../write/button-labels.ts';
+import { attributesNote } from '../write/expiry.ts';
 import { executePlan, type Plan } from '../write/plan.ts';
 import { type Mutation, stepsOf } from '../write/steps.ts';
 
@@ -45,6 +46,7 @@ export function PlanView({ store, plan, onBack, onSettled }: PlanViewProps): JSX
       listed.slice(0, shownMax).map((mutation) => ({
         mutation,
         after: mutation.after && itemOf(mutation.name, mutation.after, 0),
+        note: attributesNote(mutation),
       })),
     [listed],
   );
@@ -112,7 +114,7 @@ export function PlanView({ store, plan, onBack, onSettled }: PlanViewProps): JSX
       </div>
       {hasSecrets && <Reveal isRevealed={isRevealed} onChange={setRevealed} />}
       <ul class="feed">
-        {rows.map(({ mutation, after }) => (
+        {rows.map(({ mutation, after, note }) => (
           <li key={mutation.name}>
             <label class={`moment is-wish ${excluded.has(choiceOf(mutation)) ? 'is-left' : ''}`}>
               <input
@@ -124,10 +126,7 @@ export function PlanView({ store, plan, onBack, onSettled }: PlanViewProps): JSX
               <span class="moment-name">
                 <bdi>
                   {displayName(mutation.name)}
-                  {mutation.attributes && ` (${mutation.attributes.note})`}
-                  {after &&
-                    mutation.companion &&
-                    (mutation.companion.after ? ' (with metadata)' : ' (loses its metadata)')}
+                  {note && ` (${note})`}
                 </bdi>
               </span>
               <span class="moment-text">

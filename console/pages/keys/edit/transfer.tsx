@@ -45,8 +45,9 @@ interface TransferDraft {
 /** By tenant and folder. */
 const drafts = draftMap<TransferDraft>();
 
-/** Shows a file that was chosen earlier in a new file input. */
+/** Shows the draft's file, which may have been chosen in an earlier input. */
 function showFile(input: HTMLInputElement | null, file: File | null): void {
+  if (input && !file) input.value = '';
   if (!input || !file || input.files?.length) return;
   const transfer = new DataTransfer();
   transfer.items.add(file);
@@ -88,13 +89,22 @@ export function Transfer({
   }[mode];
   const prepare = async () => {
     if (mode === 'import' && file)
-      return planImport(here, file, { folder: target, format: format || undefined, overwrites });
+      return planImport(here.tenant, file, {
+        folder: target,
+        format: format || undefined,
+        overwrites,
+      });
     if (mode === 'bring') return planSync(here, { tenant, path: target }, deletesExtra);
     return planCopy(here.tenant, path, target, mode === 'move');
   };
   const preview = () => {
     setFault('');
-    return prepare().then(setPlan, (error: Error) => setFault(error.message));
+    return prepare().then(setPlan, (error: Error) => {
+      // A browser refuses to read a file that has changed since it was chosen.
+      const isOutdated = error.name === 'NotReadableError';
+      setFault(isOutdated ? 'the file has changed. Choose it again.' : error.message);
+      if (isOutdated) change({ file: null });
+    });
   };
   if (plan)
     return <PlanView store={store} plan={plan} onBack={() => setPlan(null)} onSettled={discard} />;
@@ -136,6 +146,8 @@ export function Transfer({
             <input
               type="file"
               ref={(input) => showFile(input, file)}
+              // Chromium reports no change if the user chooses the same path again.
+              onClick={() => change({ file: null })}
               onInput={(event) => change({ file: event.currentTarget.files?.[0] ?? null })}
             />
           </label>

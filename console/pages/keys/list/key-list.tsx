@@ -6,6 +6,7 @@ import { Choice } from '../../../shared/choice.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { rowHeight, VirtualList } from '../../../shared/virtual-list.tsx';
 import { periodOf } from '../detail/changed-keys.tsx';
+import { FolderActions } from '../detail/folder-view.tsx';
 import { compare } from '../state/compare.ts';
 import type { Store } from '../state/store.ts';
 import { type Folder, idOf, type Row, rowsOf, type Tree } from '../state/tree.ts';
@@ -96,6 +97,12 @@ export function KeyList({ store, onCreate, onLeave }: KeyListProps): JSX.Element
           )
         )}
       </div>
+      {/* A phone does not show the top level's detail pane. */}
+      {path === '' && (
+        <div class="after list-actions">
+          <FolderActions store={store} path={store.scope.prefix} />
+        </div>
+      )}
       {tree.fault && (
         <p class="hint fault" role="alert">
           Could not load the keys, retrying: {tree.fault.message}

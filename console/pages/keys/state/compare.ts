@@ -20,7 +20,7 @@ export interface Comparison {
  * The maximum number of keys whose values are compared. Further keys count as changed if they were
  * written.
  */
-export const comparedMax = 500;
+const comparedMax = 500;
 
 const cache = new WeakMap<Store, { readonly id: string; readonly found: Comparison }>();
 

@@ -49,11 +49,8 @@ export class Feed {
   /** The oldest revision that can still be read, or 0 if nothing has been compacted. */
   compacted = 0;
   fault: RequestError | null = null;
-  /**
-   * The number of pages of older changes read so far. A page may add no entry, if it only continues
-   * a large revision.
-   */
-  pages = 0;
+  /** The oldest revision that has been read. It joins `entries` once the next page has completed it. */
+  private unfinished: HistoryEntry | undefined;
   private cursor: string | null = null;
   private pendingRead: Promise<void> | null = null;
   private readonly url: string;
@@ -65,13 +62,10 @@ export class Feed {
     this.changed = changed;
   }
 
-  /**
-   * The oldest revision whose state can be derived from these changes. Older pages may hold more
-   * events of that revision.
-   */
+  /** The oldest revision whose state can be derived from these changes. */
   get first(): number {
     if (this.isComplete) return Math.max(1, this.compacted);
-    return this.entries[0]?.revision ?? this.head;
+    return (this.unfinished ?? this.entries[0])?.revision ?? this.head;
   }
 
   /**
@@ -104,17 +98,21 @@ export class Feed {
     return this.runExclusive(() => (this.isComplete ? Promise.resolve() : this.readOlder()));
   }
 
+  /** Reads at least one more revision, however many pages it fills. */
   private async readOlder(): Promise<void> {
-    for (let pages = 0; pages < emptyPagesMax; pages++) {
+    for (let emptyPages = 0; emptyPages < emptyPagesMax;) {
       const page = await this.page('', this.cursor);
       this.head ||= page.revision;
-      this.pages++;
       this.cursor = page.next_cursor;
       this.isComplete = page.next_cursor === null;
       this.compacted = page.compact_revision ?? this.compacted;
-      const older = page.changes.flatMap(entryOf).reverse();
+      const read = page.changes.flatMap(entryOf).reverse();
+      const older = mergeSplitRevisions(read.concat(this.unfinished ?? []));
+      const mayContinue = !this.isComplete && page.changes.length > 0;
+      this.unfinished = mayContinue ? older.shift() : undefined;
       this.entries = mergeSplitRevisions([...older, ...this.entries]);
       if (older.length > 0 || this.isComplete) return;
+      if (page.changes.length === 0) emptyPages++;
     }
   }
 

@@ -21,7 +21,8 @@ const parsedMax = 100_000;
 /** Deeper JSON is treated as plain text too, because it could overflow the stack. */
 const depthMax = 200;
 
-function isValid(text: string): boolean {
+/** Unlike `isJson`, this accepts text of any size and depth. */
+export function isValid(text: string): boolean {
   try {
     JSON.parse(text);
     return /^\s*[[{]/.test(text);

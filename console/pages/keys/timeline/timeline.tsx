@@ -21,11 +21,18 @@ const heightPx = 44;
 const widthMin = 480;
 
 /** Moves to the previous or next change of the selected key or folder. */
-export function jump(store: Store, step: -1 | 1): void {
-  const { at, to } = revisionRange();
-  const { entries } = store.feed(route.peek().path);
-  const currentIndex = entries.findLastIndex(({ revision }) => revision <= (at ?? store.head));
-  const next = entries[currentIndex + step];
+export async function jump(store: Store, step: -1 | 1): Promise<void> {
+  const feed = store.feed(route.peek().path);
+  const nextIndex = () =>
+    feed.entries.findLastIndex(({ revision }) => revision <= (revisionRange().at ?? store.head)) +
+    step;
+  if (nextIndex() < 0) {
+    const start = route.peek();
+    await feed.loadOlder();
+    if (route.peek() !== start) return;
+  }
+  const [{ entries }, { to }] = [feed, revisionRange()];
+  const next = entries[nextIndex()];
   if (next) goTo({ at: next === entries.at(-1) ? null : next.revision, to });
   else if (step > 0) goTo({ at: null, to: null });
 }
@@ -47,7 +54,7 @@ export function Timeline({ store, at, to }: TimelineProps): JSX.Element {
   // Older history loads when the user moves past the oldest loaded revision.
   useEffect(() => {
     if (at !== null && at <= first && !all.isComplete) void all.loadOlder();
-  }, [at, first, all, all.pages]);
+  }, [at, first, all]);
   const length = Math.max(1, head - first);
   const revisionsPerBar = Math.max(1, Math.ceil((length * pitchMin) / Math.max(1, width)));
   const scale: Scale = {

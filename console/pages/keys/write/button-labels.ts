@@ -1,4 +1,5 @@
-/** Button labels that state what a write will do. Deletions always come first. */
+/** Button labels and sentences that state what a write will do. Deletions always come first. */
+import { displayName } from '../../../core/names.ts';
 import { count, pluralize } from '../../../shared/text.ts';
 import type { Mutation } from './steps.ts';
 
@@ -17,4 +18,14 @@ export function writeLabel(mutations: readonly Mutation[]): string {
   const deleted = mutations.length - written;
   if (deleted === 0) return `Write ${pluralize(written, 'change')}`;
   return `Delete ${pluralize(deleted, 'key')}${written > 0 ? `, write ${count(written)}` : ''}`;
+}
+
+const namesShownMax = 5;
+
+/** Names the first of `total` keys that a write deletes. */
+export function deletionText(names: readonly string[], total = names.length): string {
+  const shown = names.slice(0, namesShownMax).map((name) => displayName(name));
+  if (shown.length === 0) return `This deletes ${pluralize(total, 'key')}.`;
+  const more = total > shown.length ? ` and ${pluralize(total - shown.length, 'more key')}` : '';
+  return `This deletes ${shown.join(', ')}${more}.`;
 }

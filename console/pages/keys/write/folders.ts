@@ -2,8 +2,10 @@
 import { isMetadataKey } from '../../../../client/adapters/metadata.ts';
 import { displayName, movedName, nameToBytes } from '../../../core/names.ts';
 import { clientOf } from '../../../core/service.ts';
+import { pluralize } from '../../../shared/text.ts';
 import { companionOf, isSameMetadata, metadataIn, ownerOf } from '../state/metadata.ts';
 import { type Item, isSameValue, itemIn, itemOf } from '../state/wire.ts';
+import { deadlineOf, replacement } from './expiry.ts';
 import { withCompanion } from './metadata.ts';
 import type { Plan } from './plan.ts';
 import { leaseAfter, type Mutation } from './steps.ts';
@@ -23,21 +25,39 @@ async function readFolder(tenant: string, path: string): Promise<FolderContent> 
 }
 
 type Items = FolderContent['items'];
-type Wanted = [name: string, state: Pick<Mutation, 'after' | 'metadata' | 'lease' | 'move'>];
+type State = Pick<Mutation, 'after' | 'metadata' | 'lease' | 'move'> & {
+  readonly expiresAtMs?: number | undefined;
+};
+type Wanted = [name: string, state: State];
+
+/** A deadline is written as a TTL, so a copy's differs by the request's delay and the clocks' difference. */
+const deadlineToleranceMs = 5_000;
 
 /** Returns the mutations that give keys their `wanted` states. A key's last entry counts. */
 function mutationsFor(wanted: readonly Wanted[], now: Items): Mutation[] {
-  const mutations = [...new Map(wanted)].flatMap(([name, state]) => {
+  const mutations = [...new Map(wanted)].flatMap(([name, { expiresAtMs, ...state }]) => {
     const [before = null, stored] = [now.get(name), now.get(companionOf(name))];
+    const { after, metadata } = state;
+    const oldMetadata = metadataIn(before, stored);
     const isUnchanged =
-      state.after &&
+      after &&
       before &&
-      leaseAfter({ name, before, ...state }) === before.lease &&
-      isSameValue(before, itemOf(name, state.after, 0)) &&
-      isSameMetadata(metadataIn(before, stored), state.metadata);
-    return isUnchanged ? [] : withCompanion({ name, before, ...state }, stored);
+      (expiresAtMs
+        ? Math.abs((deadlineOf(before) ?? 0) - expiresAtMs) < deadlineToleranceMs
+        : leaseAfter({ name, before, ...state }) === before.lease) &&
+      isSameValue(before, itemOf(name, after, 0)) &&
+      isSameMetadata(oldMetadata, metadata);
+    if (isUnchanged) return [];
+    if (!after || !expiresAtMs) return withCompanion({ name, before, ...state }, stored);
+    const key = nameToBytes(name);
+    const entry = { key, value: after, expiresAtMs, metadata: metadata ?? undefined };
+    return replacement(name, entry, before, oldMetadata ?? undefined);
   });
-  const companions = new Set(mutations.map(({ companion }) => companion?.name));
+  const companions = new Set(
+    mutations.map(({ name, companion, attributes }) =>
+      attributes ? companionOf(name) : companion?.name,
+    ),
+  );
   return mutations.filter(({ name }) => !companions.has(name));
 }
 
@@ -49,21 +69,31 @@ const deletionsOf = (items: Items): Wanted[] =>
     )
     .map(([name]) => [name, { after: null }]);
 
+/** Such a key belongs to a running client, for example as its lock, and a copy would outlive that. */
+const isHeld = ({ lease, expiresAt }: Item): boolean => lease !== null && expiresAt === undefined;
+
+function heldNotes(items: Items): string[] {
+  const { length } = [...items.values()].filter(
+    (item) => isHeld(item) && !isMetadataKey(item.name),
+  );
+  const keys = pluralize(length, 'key belongs to a lease', 'keys belong to leases');
+  return length > 0 ? [`${keys}, as locks do, and will not be copied.`] : [];
+}
+
 function copiesOf(items: Items, from: string, to: string, isMove = false): Wanted[] {
   // If the folders overlap, a key can take the place of another key that moves too.
   const lastTargetOf = (name: string): string =>
     items.has(name) ? lastTargetOf(movedName(name, from, to)) : name;
   return [...items]
-    .filter(([name]) => !isMetadataKey(name))
+    .filter(([name, item]) => !isMetadataKey(name) && (isMove || !isHeld(item)))
     .map(([name, item]) => {
       const metadata = metadataIn(item, items.get(companionOf(name)));
       const after = item.bytes ?? new Uint8Array();
-      // A moved key keeps its lease, but a copy does not get it.
-      const moved = isMove && {
-        lease: item.lease,
-        move: { from: name, chain: lastTargetOf(name) },
-      };
-      return [movedName(name, from, to), { after, metadata, ...moved }];
+      // A moved key keeps its lease, and a copy gets the same deadline.
+      const expiry = isMove
+        ? { lease: item.lease, move: { from: name, chain: lastTargetOf(name) } }
+        : { lease: null, expiresAtMs: deadlineOf(item) };
+      return [movedName(name, from, to), { after, metadata, ...expiry }];
     });
 }
 
@@ -86,12 +116,12 @@ export async function planCopy(
     title: `${isMove ? 'Move' : 'Copy'} ${displayName(from)} to ${displayName(to)}`,
     done: isMove ? 'Moved' : 'Copied',
     mutations: mutationsFor(wanted, new Map([...source.items, ...target.items])),
-    seenAt: Math.min(source.revision, target.revision),
-    ...(isMove && { isMove, target: to }),
+    hasCompanions: true,
+    ...(isMove ? { isMove, target: to } : { notes: heldNotes(source.items) }),
   };
 }
 
-export interface FolderLocation {
+interface FolderLocation {
   readonly tenant: string;
   readonly path: string;
 }
@@ -116,8 +146,10 @@ export async function planSync(
     throw new Error(
       `${source.tenant} has no keys${source.path && ` in ${displayName(source.path)}`}`,
     );
+  const isExtra = ([name]: Wanted) =>
+    deletesExtra && !sourceContent.items.has(movedName(name, destination.path, source.path));
   const wanted = [
-    ...(deletesExtra ? deletionsOf(destinationContent.items) : []),
+    ...deletionsOf(destinationContent.items).filter(isExtra),
     ...copiesOf(sourceContent.items, source.path, destination.path),
   ];
   const name = `${displayName(source.path) || 'all keys'} in ${source.tenant}`;
@@ -125,16 +157,17 @@ export async function planSync(
     title: `Sync from ${name}`,
     done: `Synced from ${source.tenant}`,
     mutations: mutationsFor(wanted, destinationContent.items),
-    seenAt: destinationContent.revision,
+    hasCompanions: true,
+    notes: heldNotes(sourceContent.items),
   };
 }
 
 export async function planDelete(tenant: string, path: string): Promise<Plan> {
-  const { items, revision } = await readFolder(tenant, path);
+  const { items } = await readFolder(tenant, path);
   return {
     title: `Delete ${displayName(path)}`,
     done: 'Deleted',
     mutations: mutationsFor(deletionsOf(items), items),
-    seenAt: revision,
+    hasCompanions: true,
   };
 }

@@ -1,58 +1,52 @@
 /**
- * Writes more changes in one transaction than a single list of operations allows. Nested
- * transactions do the writes, and range comparisons check that no key has changed since it was
- * read. A put that keeps a key's lease fails the whole transaction if the key was deleted. So
- * either everything is written, or nothing.
+ * Writes more changes in one transaction than a single list of operations allows. Each nested
+ * transaction compares and writes one group of keys. If a key has changed, its group reads at a future
+ * revision, which fails the whole transaction. So either everything is written, or nothing.
+ *
+ * `/v1/txn` takes 1,000 changes too, but the first such commit would end the tenant's rollback.
  */
 import { nameToBytes } from '../../../core/names.ts';
-import { baseOf, call, isRetryable, type RequestError } from '../../../core/service.ts';
-import { leaseAfter, type Mutation, sortByKey } from './steps.ts';
+import { baseOf, call, type RequestError } from '../../../core/service.ts';
+import { expectedRevision, leaseAfter, type Mutation } from './steps.ts';
 
 /** The lists of a transaction and of one nested in it may have 128 entries together. */
-const listMax = 64;
+const groupSize = 64;
+const futureRevision = String(Number.MAX_SAFE_INTEGER);
 
-interface TxnResponse {
-  readonly header: { readonly revision: string };
-  readonly succeeded?: boolean;
-}
-
-/** Returns the new revision, or null if a key has changed since `seenAt`. */
+/** Returns the new revision, or null if one of the keys has changed. */
 export async function writeLarge(
   tenant: string,
   mutations: readonly Mutation[],
-  seenAt: number,
 ): Promise<number | null> {
-  const sorted = sortByKey(mutations);
-  const groupSize = Math.ceil(sorted.length / listMax);
-  // Each group's comparison covers the range from its first key to its last.
-  const groups = Array.from({ length: Math.ceil(sorted.length / groupSize) }, (_, at) =>
-    sorted.slice(at * groupSize, (at + 1) * groupSize),
+  const groups = Array.from({ length: Math.ceil(mutations.length / groupSize) }, (_, at) =>
+    mutations.slice(at * groupSize, (at + 1) * groupSize),
   );
-  const body = {
-    compare: groups.map((group) => ({
-      key: keyIn(group[0]),
-      range_end: Uint8Array.of(...nameToBytes(group.at(-1)?.name ?? ''), 0).toBase64(),
-      target: 'MOD',
-      result: 'LESS',
-      mod_revision: String(seenAt + 1),
-    })),
-    success: groups.map((group) => ({
-      request_txn: { success: group.map(operation) },
-    })),
-  };
+  const success = groups.map((group) => ({
+    request_txn: {
+      compare: group.map(comparison),
+      success: group.map(operation),
+      failure: [{ request_range: { key: keyIn(group[0] as Mutation), revision: futureRevision } }],
+    },
+  }));
   try {
-    const url = `${baseOf(tenant)}/v3/kv/txn`;
-    const { header, succeeded } = await call<TxnResponse>(url, { method: 'POST', body });
-    return succeeded ? Number(header.revision) : null;
+    const { header } = await call<{ header: { revision: string } }>(`${baseOf(tenant)}/v3/kv/txn`, {
+      method: 'POST',
+      body: { success },
+    });
+    return Number(header.revision);
   } catch (error) {
-    const fault = error as RequestError;
-    if (fault.message.includes('key not found')) return null;
-    throw isRetryable(fault) ? Object.assign(fault, { outcome: 'unknown' }) : fault;
+    if ((error as RequestError).message.endsWith('is a future revision')) return null;
+    throw error;
   }
 }
 
-const keyIn = (mutation: Mutation | undefined): string =>
-  nameToBytes(mutation?.name ?? '').toBase64();
+const keyIn = ({ name }: Mutation): string => nameToBytes(name).toBase64();
+
+const comparison = (mutation: Mutation): object => ({
+  key: keyIn(mutation),
+  target: 'MOD',
+  mod_revision: String(expectedRevision(mutation)),
+});
 
 function operation(mutation: Mutation): object {
   const { before, after } = mutation;

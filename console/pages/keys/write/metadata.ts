@@ -1,6 +1,5 @@
 /** Keeps metadata with its key. A write of the value alone would make the companion key outdated. */
 import { writesOf } from '../../../../client/adapters/metadata.ts';
-import { deletionOf, operationsOf } from '../../../../src/transfer/stored.ts';
 import { nameOf, nameToBytes } from '../../../core/names.ts';
 import { clientOf, type RequestError } from '../../../core/service.ts';
 import { companionOf, isSameMetadata, metadataIn } from '../state/metadata.ts';
@@ -41,29 +40,6 @@ export async function withCompanions(
   const closed = new Map(open.map((mutation, i) => [mutation, withCompanion(mutation, stored[i])]));
   return mutations.map((mutation) => closed.get(mutation) ?? mutation);
 }
-
-/** Creates a key, which expires at `expiresAtMs` unless that time has passed. */
-export function creation(
-  name: string,
-  after: Uint8Array | null,
-  metadata: unknown,
-  expiresAtMs = 0,
-): Mutation {
-  const mutation = { name, before: null, after, metadata };
-  if (!after || expiresAtMs <= Date.now()) return mutation;
-  const entry = {
-    key: nameToBytes(name),
-    value: after,
-    expiresAtMs,
-    metadata: metadata ?? undefined,
-  };
-  const write = () => operationsOf(entry, true);
-  return { ...mutation, attributes: { note: '', write, undo: () => deletionOf(entry.key) } };
-}
-
-/** A deleted key gets its deadline as a new TTL, because its lease may have ended. */
-export const recreation = (old: Item, after: Uint8Array | null, metadata: unknown): Mutation =>
-  creation(old.name, after, metadata, old.expiresAt ? Date.parse(old.expiresAt) : 0);
 
 /**
  * A revert skips a companion that has not changed, which is then older than its restored key. Returns

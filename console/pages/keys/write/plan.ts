@@ -5,16 +5,25 @@
 
 import type { Operation } from '../../../../client/index.ts';
 import { displayName, nameToBytes } from '../../../core/names.ts';
+import { failureText } from '../../../core/outcome.ts';
 import { currentView } from '../../../core/route.ts';
-import { clientOf, type RequestError } from '../../../core/service.ts';
+import { clientOf } from '../../../core/service.ts';
 import { confirmAction, mayBeProduction } from '../../../shared/confirm.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
 import { isSameValue, itemOf } from '../state/wire.ts';
-import { largeChangeKeys, writeLabel } from './button-labels.ts';
+import { deletionText, largeChangeKeys, writeLabel } from './button-labels.ts';
 import { writeLarge } from './large-txn.ts';
 import { read, withCompanions } from './metadata.ts';
-import { type Changes, leaseAfter, type Mutation, partsOf, smallMax, stepsOf } from './steps.ts';
+import {
+  type Changes,
+  expectedRevision,
+  leaseAfter,
+  type Mutation,
+  partsOf,
+  smallMax,
+  stepsOf,
+} from './steps.ts';
 
 export interface Plan extends Changes {
   /** The heading, such as "Copy flags/ to tests/". */
@@ -25,13 +34,14 @@ export interface Plan extends Changes {
   readonly isUndo?: boolean;
   /** Whether the user has staged the changes one by one, possibly long ago. */
   readonly isStaged?: boolean;
+  /** Whether the plan already has the changes of its keys' metadata. */
+  readonly hasCompanions?: boolean;
   /** The folder to select afterwards. */
   readonly target?: string;
   /** Sentences for the preview, such as which keys are left out. */
   readonly notes?: readonly string[];
 }
 
-const namesShownMax = 5;
 /** A few values show that a tenant was replaced, and reading all of a large plan again would be slow. */
 const valuesComparedMax = 10;
 
@@ -42,29 +52,39 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
   const { isUndo = false } = plan;
   if (!(await confirmWrite(tenant, plan.mutations, isUndo))) return false;
   const inverses: Mutation[] = [];
-  let steps: Mutation[][] = [];
-  let last = 0;
+  let expired = 0;
   const undo = () => {
     const mutations = inverses.toReversed();
-    const seenAt = steps.length === 1 ? { seenAt: last } : {};
-    void executePlan(tenant, { title: 'Undo', done: 'Undone', isUndo: true, mutations, ...seenAt });
+    const inverse = { title: 'Undo', done: 'Undone', isUndo: true, hasCompanions: true, mutations };
+    void executePlan(tenant, inverse);
   };
   const fail = (text: string) => {
-    notify({ text, tenant, isError: true, undo: inverses.length > 0 ? undo : undefined });
+    const written = `${pluralize(inverses.length, 'change was', 'changes were')} already written.`;
+    if (inverses.length === 0) notify({ text, tenant, isError: true });
+    else notify({ text: `${text.replace(/\.?$/, '.')} ${written}`, tenant, isError: true, undo });
     return false;
+  };
+  const reportConflict = async (cause: string) => {
+    if (inverses.length > 0) return fail(cause);
+    // The change may be the user's own, whose response was lost.
+    const isWritten = await hasWantedValues(tenant, plan.mutations).catch(() => false);
+    if (!isWritten) return fail(`${cause} Nothing was written.`);
+    notify({ text: 'Nothing was written, because this change has already been made.', tenant });
+    return true;
   };
   try {
     const changed = await firstChanged(tenant, plan);
     if (changed)
-      return fail(
+      return await reportConflict(
         plan.isStaged
-          ? `${displayName(changed.name)} has changed since you edited it. Nothing was written.`
-          : conflictText([], 0),
+          ? `${displayName(changed.name)} has changed since you edited it.`
+          : conflictCause([]),
       );
-    // A plan with `seenAt` was made from a list, which includes the companions.
-    const mutations = plan.seenAt ? plan.mutations : await withCompanions(tenant, plan.mutations);
-    steps = stepsOf({ ...plan, mutations });
-    for (const step of steps) {
+    const mutations = plan.hasCompanions
+      ? plan.mutations
+      : await withCompanions(tenant, plan.mutations);
+    const steps = stepsOf({ ...plan, mutations });
+    for (const planned of steps) {
       if (isUndo || steps.length > 1) {
         const progress = `${count(inverses.length)} of ${pluralize(mutations.length, 'change')}`;
         notify({
@@ -73,22 +93,43 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
           isProgress: true,
         });
       }
-      const revision = await write(tenant, step, plan.seenAt);
-      if (revision === null) return fail(conflictText(step, inverses.length));
-      last = revision;
+      // Writing a value that has expired since the preview would delete the existing key.
+      const nowMs = Date.now();
+      const step = planned.filter(
+        ({ attributes }) => (attributes?.expiresAtMs ?? Infinity) > nowMs,
+      );
+      expired += planned.length - step.length;
+      if (step.length === 0) continue;
+      const revision = await write(tenant, step, nowMs);
+      if (revision === null) return await reportConflict(conflictCause(step));
       inverses.push(...step.map((mutation) => inverseOf(mutation, revision)));
     }
   } catch (error) {
-    const { outcome, message } = error as RequestError & { outcome?: string };
-    const text =
-      outcome === 'unknown'
-        ? `The write may or may not have succeeded: ${message}`
-        : `${inverses.length > 0 ? `The write failed after ${pluralize(inverses.length, 'change')}` : 'The write failed'}: ${message}`;
-    return fail(text);
+    return fail(failureText(error, 'The write'));
   }
   const done = typeof plan.done === 'string' ? plan.done : plan.done(inverses.length);
-  notify({ text: `${done}.`, tenant, undo: isUndo ? undefined : undo });
+  const isEmpty = inverses.length === 0;
+  const skipped =
+    expired > 0 ? ` Skipped ${pluralize(expired, 'key')} that expired after the preview.` : '';
+  const text = `${isEmpty ? 'Nothing was written' : done}.${skipped}`;
+  notify({ text, tenant, undo: isUndo || isEmpty ? undefined : undo });
   return true;
+}
+
+/** Returns whether each key already has the value that the plan gives it, and expires if it should. */
+async function hasWantedValues(tenant: string, mutations: readonly Mutation[]): Promise<boolean> {
+  const current = await read(
+    tenant,
+    mutations.map(({ name }) => name),
+  );
+  return mutations.every((mutation, index) => {
+    const [{ name, after, attributes }, item] = [mutation, current[index]];
+    if (!after || !item) return !after && !item;
+    const hasWantedExpiry = attributes?.expiresAtMs
+      ? item.expiresAt !== undefined
+      : item.lease === leaseAfter(mutation);
+    return hasWantedExpiry && isSameValue(item, itemOf(name, after, 0));
+  });
 }
 
 /** Compares the values, because a tenant's replacement can have other values at the same revisions. */
@@ -103,14 +144,10 @@ async function firstChanged(tenant: string, { mutations, isStaged }: Plan) {
   return seen.find((item, index) => !current[index] || !isSameValue(item, current[index]));
 }
 
-function conflictText([first, ...others]: readonly Mutation[], written: number): string {
-  const cause =
-    first && !first.before && others.length === 0
-      ? `${displayName(first.name)} already exists.`
-      : 'One of these keys changed in the meantime.';
-  if (written === 0) return `${cause} Nothing was written.`;
-  return `${cause} ${pluralize(written, 'change was', 'changes were')} already written.`;
-}
+const conflictCause = ([first, ...others]: readonly Mutation[]): string =>
+  first && !first.before && others.length === 0
+    ? `${displayName(first.name)} already exists.`
+    : 'One of these keys changed in the meantime.';
 
 /** Deletions need a confirmation, and so do large changes in a production tenant. */
 async function confirmWrite(
@@ -122,12 +159,10 @@ async function confirmWrite(
   const isLarge = mutations.length >= largeChangeKeys && !isUndo;
   const origin = currentView();
   if (deleted.length === 0 && !(isLarge && (await mayBeProduction(tenant)))) return true;
-  const names = deleted.slice(0, namesShownMax).map(({ name }) => displayName(name));
-  const more = deleted.length - names.length;
   const detail =
     deleted.length === 0
       ? `This changes ${pluralize(mutations.length, 'key')} in ${tenant}.`
-      : `This deletes ${names.join(', ')}${more > 0 ? ` and ${pluralize(more, 'more key')}` : ''}.`;
+      : deletionText(deleted.map(({ name }) => name));
   const requiresName = isLarge ? 'in-production' : 'never';
   return confirmAction({ action: writeLabel(mutations), detail, tenant, requiresName }, origin);
 }
@@ -136,19 +171,21 @@ async function confirmWrite(
 export async function write(
   tenant: string,
   step: readonly Mutation[],
-  seenAt = 0,
+  nowMs = Date.now(),
 ): Promise<number | null> {
   const mutations = step.flatMap(partsOf);
-  if (mutations.length > smallMax) return writeLarge(tenant, mutations, seenAt);
+  if (mutations.length > smallMax) return writeLarge(tenant, mutations);
   const client = clientOf(tenant);
   const { succeeded, revision } = await client.txn({
-    compare: mutations.map(({ name, before, replaces = 0 }) => ({
-      key: nameToBytes(name),
+    compare: mutations.map((mutation) => ({
+      key: nameToBytes(mutation.name),
       target: 'mod_revision',
-      value: before?.revision ?? replaces,
+      value: expectedRevision(mutation),
     })),
     // biome-ignore lint/suspicious/noThenProperty: the field's name in the API
-    then: mutations.flatMap((mutation) => mutation.attributes?.write() ?? operationOf(mutation)),
+    then: mutations.flatMap(
+      (mutation) => mutation.attributes?.write(nowMs) ?? operationOf(mutation),
+    ),
   });
   return succeeded ? revision : null;
 }

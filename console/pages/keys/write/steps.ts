@@ -1,7 +1,6 @@
 /** Splits a set of changes into steps that each fit in one transaction. */
 
 import type { Operation } from '../../../../client/index.ts';
-import { compareBytes } from '../../../../src/common/util/bytes.ts';
 import { nameToBytes } from '../../../core/names.ts';
 import type { Item } from '../state/wire.ts';
 
@@ -30,16 +29,16 @@ export interface Mutation {
   readonly attributes?: {
     /** Describes them in the preview. */
     readonly note: string;
+    /** The new deadline. Once it has passed, the change is skipped. */
+    readonly expiresAtMs?: number | undefined;
     /** Each returns up to two operations, which replace the plain put or delete. */
-    readonly write: () => Operation[];
-    readonly undo: () => Operation[];
+    readonly write: (nowMs: number) => Operation[];
+    readonly undo: (nowMs: number) => Operation[];
   };
 }
 
 export interface Changes {
   readonly mutations: readonly Mutation[];
-  /** The revision at which all keys were read. Without it, only small transactions are used. */
-  readonly seenAt?: number;
   /** Whether the deleted keys are written under other names. */
   readonly isMove?: boolean;
 }
@@ -49,30 +48,29 @@ export interface Changes {
  * lost.
  */
 export const smallMax = 128;
-/** A transaction may have 4,096 operations and comparisons in total. */
-export const largeMax = 3_900;
+/** A transaction may have 4,096 operations and comparisons in total, and a change takes one of each. */
+const largeMax = 2_000;
 /** Base64 makes a request a third larger, and the request limit is 1.5 MiB. */
 const bytesMax = 1_100_000;
 /** The overhead of one change in a request, in addition to its key and value. */
 const frameBytes = 150;
 
-export function stepsOf({ mutations, seenAt, isMove = false }: Changes): Mutation[][] {
+export function stepsOf({ mutations, isMove = false }: Changes): Mutation[][] {
   // Large transactions use etcd's API, whose puts have no TTL.
-  if (mutations.some(({ attributes }) => attributes))
-    return splitIntoSteps(mutations, smallMax / 2);
-  if (seenAt === undefined) return splitIntoSteps(mutations, smallMax);
-  const steps = splitIntoSteps(mutations, largeMax);
-  if (steps.length <= 1) return steps;
-  // A large transaction compares key ranges, so no earlier step may have written to those ranges.
-  if (!isMove) return splitIntoSteps(sortByKey(mutations), largeMax);
+  const keysMax = mutations.some(({ attributes }) => attributes) ? smallMax / 2 : largeMax;
+  const steps = splitIntoSteps(mutations, keysMax);
+  if (steps.length <= 1 || !isMove) return steps;
   // Puts come first, so an interrupted move leaves each key under its old name, its new name, or
   // both.
-  const [puts, deletes] = [
-    mutations.filter(({ after }) => after),
-    mutations.filter((mutation) => !mutation.after),
-  ];
-  return splitIntoSteps([...puts, ...deletes], smallMax);
+  return splitIntoSteps(
+    mutations.toSorted((a, b) => Number(!a.after) - Number(!b.after)),
+    keysMax,
+  );
 }
+
+/** Returns the revision that the key must still have, or 0 if it must not exist. */
+export const expectedRevision = ({ before, replaces = 0 }: Mutation): number =>
+  before?.revision ?? replaces;
 
 /** Returns the lease that the key has after the change. */
 export const leaseAfter = ({ before, lease = before?.lease ?? null }: Mutation) => lease;
@@ -98,10 +96,4 @@ function splitIntoSteps(mutations: readonly Mutation[], keysMax: number): Mutati
     bytes += size;
   }
   return steps;
-}
-
-/** Sorts by key, so that the steps' ranges do not overlap. */
-export function sortByKey(mutations: readonly Mutation[]): Mutation[] {
-  const keys = mutations.map((mutation) => ({ mutation, key: nameToBytes(mutation.name) }));
-  return keys.sort((a, b) => compareBytes(a.key, b.key)).map(({ mutation }) => mutation);
 }

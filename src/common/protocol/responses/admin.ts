@@ -137,6 +137,8 @@ export const adminSchemas = {
     /** The key that encrypts new backups: the first 16 hex digits of its SHA-256. */
     key_id: v.optional(v.string()),
     warnings: v.array(v.string()),
+    /** Present if the destination does not accept backups. `warnings` has the cause. */
+    failing: v.optional(v.literal(true)),
     /**
      * Set if the deployment started empty although another deployment's backups exist, and has not
      * restored them.

@@ -13,7 +13,7 @@ import { verifyToken } from '../../auth/token-keys.ts';
 import { type Call, json } from '../../routing/call.ts';
 import { isRefusal, Refusal } from '../../routing/problems.ts';
 import { isTenantAt } from '../../site-tenant.ts';
-import { issueToken, revoke, tokenJson } from './tokens.ts';
+import { issueToken, revoke, sessionIdOf, tokenJson } from './tokens.ts';
 
 export const signInBody = v.strictObject({ link: v.string() });
 
@@ -40,6 +40,7 @@ export async function signIn(
   const { name, scope, prefixes, expiresMs } = used.token;
   const ttl = Math.max(1, Math.floor((Number(expiresMs) - dateMs()) / 1_000));
   const { token, text, headers } = await issueToken(asLink, 'quorate', {
+    id: sessionIdOf(claims.tokenId),
     name,
     scope,
     prefixes,

@@ -18,7 +18,7 @@ import { hashOfToken, signToken } from '../../auth/token-format.ts';
 import { signingKey } from '../../auth/token-keys.ts';
 import { type Call, json, sendRequest } from '../../routing/call.ts';
 import { wholeSecondsOf } from '../../routing/params.ts';
-import { Refusal } from '../../routing/problems.ts';
+import { isRefusal, Refusal } from '../../routing/problems.ts';
 import { requestObject } from '../../routing/request-object.ts';
 
 const day = 86_400;
@@ -27,6 +27,20 @@ const ttlMaxSeconds = 3_650 * day;
 const nameLengthMax = 64;
 const prefixesMax = 64;
 const prefixLengthMax = 256;
+
+/**
+ * The start of an ID tells links and their sessions from other tokens, so members store them all alike.
+ * A session keeps the rest of its link's ID.
+ */
+const idMarks = { link: '11cc00', session: '5e5500' } as const;
+
+const typeOf = (id: string) =>
+  (['link', 'session'] as const).find((type) => id.startsWith(idMarks[type])) ?? 'token';
+const marked = (type: keyof typeof idMarks, id: string) =>
+  idMarks[type] + id.slice(idMarks[type].length);
+const randomId = () => crypto.getRandomValues(new Uint8Array(8)).toHex();
+
+export const sessionIdOf = (linkId: string): string => marked('session', linkId);
 
 const scopes = { read: TokenScope.READ, write: TokenScope.WRITE, admin: TokenScope.ADMIN } as const;
 const scopeNames = Object.keys(scopes) as (keyof typeof scopes)[];
@@ -69,6 +83,7 @@ export async function createToken(
     );
   const issued = await issueToken(call, body.link ? 'link' : 'quorate', {
     ...body,
+    ...(body.link && { id: marked('link', randomId()) }),
     scope: scopes[scope],
     prefixes: prefixes.map((prefix) => encoder.encode(prefix)),
   });
@@ -87,11 +102,13 @@ export async function issueToken(
   call: Call,
   kind: Parameters<typeof signToken>[0],
   {
+    id = randomId(),
     name,
     scope,
     prefixes = [],
     ttl,
   }: {
+    readonly id?: string;
     readonly name: string;
     readonly scope: TokenScope;
     readonly prefixes?: readonly Uint8Array[];
@@ -103,7 +120,6 @@ export async function issueToken(
   // A new token removes those that have expired by its time.
   const now = await agreedTime(call);
   const expires = Math.floor(now / 1_000) + ttl;
-  const id = crypto.getRandomValues(new Uint8Array(8)).toHex();
   const secret = crypto.getRandomValues(new Uint8Array(16));
   const text = await signToken(
     kind,
@@ -136,8 +152,12 @@ export async function listTokens(call: Call): Promise<Response> {
   return json({ tokens: data.message.tokens.map(tokenJson) }, data.headers);
 }
 
+/** Revoking a link that has been used ends the session that it started. */
 export async function revokeToken(call: Call, id: string): Promise<Response> {
-  const { token, headers } = await revoke(call, id);
+  const { token, headers } = await revoke(call, id).catch((error: unknown) => {
+    if (typeOf(id) !== 'link' || !isRefusal(error, 'token-not-found')) throw error;
+    return revoke(call, sessionIdOf(id));
+  });
   return json(tokenJson(token), headers);
 }
 
@@ -157,6 +177,7 @@ export function tokenJson(token: ApiToken) {
   return {
     id,
     name,
+    type: typeOf(id),
     scope: scopeNames.find((entry) => scopes[entry] === scope),
     prefixes: prefixes.map((entry) => decoder.decode(entry)),
     ...timesOf(token),

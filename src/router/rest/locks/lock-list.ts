@@ -41,7 +41,9 @@ export async function listLocks(
     const waiting =
       queue.length + (clients.at(-1) === entries.at(-1) ? unread : Number(!clients[0]));
     const encoding = name_encoding ? { name_encoding } : {};
-    const kind = clients[0]?.kv ? kindOf(clients[0].kv) : 'lock';
+    // A waiter's value may be its owner, so only a holder's is taken for a candidate's.
+    const client = clients[0]?.kv;
+    const kind = client ? kindOf(blocker ? { ...client, value: none } : client) : 'lock';
     return { name: key, ...encoding, kind, ...holder, waiting, queue };
   });
   const next_cursor = next.length === 0 ? null : base64Encode(next, 'url');

@@ -1,0 +1,178 @@
+// @module-tag long
+/** Pages act on the tenant, the token and the settings that they have shown. */
+import type { Page } from 'playwright-core';
+import { describe, expect, it } from 'vitest';
+import { checkPage, isBrowserMissing } from '../../support/browser.ts';
+import {
+  button,
+  confirm,
+  goTo,
+  loseResponses,
+  useConsoleSite,
+} from '../../support/console-site.ts';
+
+const shows = (page: Page, text: string | RegExp) => page.getByText(text).waitFor();
+const focusIsIn = (page: Page, selector: string) =>
+  page.locator(`${selector}:focus-within`).waitFor();
+
+describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
+  const { open, callApi, fill, clientOf } = useConsoleSite();
+  const recordOf = (name: string) => callApi('GET', `/admin/tenants/${name}`);
+
+  it('ends the session of a link that was used after the list had loaded', async () => {
+    await callApi('PUT', '/admin/tenants/team', {});
+    await callApi('POST', '/t/team/v1/tokens', { name: 'shop', scope: 'read' });
+    const [ann, bob] = await Promise.all(
+      ['ann', 'bob'].map((name) =>
+        callApi('POST', '/t/team/v1/tokens', { name, scope: 'read', link: true }),
+      ),
+    );
+    await open('console/#/t/team/access/', async (page) => {
+      const row = (name: RegExp) => page.getByRole('row', { name });
+      await row(/^shop API token/).waitFor();
+      await row(/^ann unused link/)
+        .getByRole('button', { name: 'Revoke' })
+        .click();
+      for (const { token } of [ann, bob])
+        await callApi('POST', '/t/team/v1/sign-in', { link: token });
+      await confirm(page, 'Revoke token');
+      await shows(page, 'Revoked token ann.');
+      await row(/^bob signed in by link/).waitFor();
+      await checkPage(page, 'token-types');
+    });
+    const { tokens } = await callApi('GET', '/t/team/v1/tokens');
+    expect(tokens.map(({ name }) => name).sort()).toEqual(['bob', 'shop']);
+  });
+
+  it("keeps a token's prefixes, and lists it after a lost response", async () => {
+    await callApi('PUT', '/admin/tenants/tokens', {});
+    await open('console/#/t/tokens/access/', async (page) => {
+      await button(page, /^New token/).click();
+      await page.getByLabel('Name').fill('narrow');
+      await page.getByLabel('Key prefixes').fill('orders/');
+      for (const scope of ['admin', 'write'])
+        await page.getByLabel('Permissions').selectOption(scope);
+      await loseResponses(page, /v1\/tokens/);
+      await confirm(page, 'Create');
+      await shows(page, 'may or may not have succeeded');
+      await confirm(page, 'Cancel');
+      await page.getByRole('row', { name: /^narrow .* orders\/…/ }).waitFor();
+    });
+  });
+
+  it('does nothing to the next customer of the same name', async () => {
+    const suspended = async () => {
+      await callApi('PUT', '/admin/tenants/acme', {});
+      return callApi('PATCH', '/admin/tenants/acme', { state: 'suspended' });
+    };
+    await suspended();
+    await open('console/#/tenants/acme', async (page) => {
+      await button(page, 'Resume').waitFor();
+      // The list must stay as it is.
+      await page.route(/admin\/tenants\?/, () => {});
+      await callApi('DELETE', '/admin/tenants/acme');
+      const next = await suspended();
+      const refusal = page.getByText('acme is now another tenant');
+      for (const [opener, submit] of [
+        ['Grant access…', 'Create'],
+        ['Clone tenant…', 'Clone'],
+      ]) {
+        await button(page, opener).click();
+        await confirm(page, submit);
+        await refusal.waitFor();
+        await confirm(page, 'Cancel');
+      }
+      await button(page, 'Resume').click();
+      await refusal.waitFor();
+      const [note, panel] = await Promise.all(
+        ['.note', '.tenants-side'].map((part) => page.locator(part).boundingBox()),
+      );
+      expect(note.x + note.width).toBeLessThan(panel.x);
+      await button(page, 'Dismiss').click();
+      await page.getByLabel('Requests per second').fill('5');
+      await button(page, 'Save').click();
+      await refusal.waitFor();
+      expect(await recordOf('acme')).toMatchObject({ state: 'suspended', revision: next.revision });
+    });
+  });
+
+  it('keeps unsaved settings and the focus through a suspension, and asks before a quota stops writes', async () => {
+    await open('console/#/tenants/', async (page) => {
+      await button(page, /^New tenant/).press('Enter');
+      await page.getByLabel('Name', { exact: true }).fill('shop');
+      await page.keyboard.press('Enter');
+      await focusIsIn(page, 'aside');
+      for (const key of ['a', 'b']) await fill('shop', { [key]: 'x'.repeat(900_000) });
+      await page.getByLabel('Quota (MiB)').fill('1');
+      await button(page, 'Suspend').press('Enter');
+      await confirm(page, 'Suspend tenant');
+      await button(page, 'Resume').waitFor();
+      await focusIsIn(page, 'aside');
+      await button(page, 'Resume').press('Enter');
+      await button(page, 'Suspend').waitFor();
+      expect(await page.getByLabel('Quota (MiB)').inputValue()).toBe('1');
+      await button(page, 'Save').click();
+      await shows(page, 'it will reject writes that add data');
+      await confirm(page, 'Cancel');
+      expect(await recordOf('shop')).toMatchObject({ quota_bytes: null });
+      await button(page, 'Delete').press('Enter');
+      await confirm(page, 'Delete tenant');
+      await page.locator('aside').waitFor({ state: 'detached' });
+      await focusIsIn(page, 'main');
+    });
+  });
+
+  it('confirms settings that are saved again after a lost response', async () => {
+    await callApi('PUT', '/admin/tenants/again', { labels: { old: '1' } });
+    await open('console/#/tenants/again', async (page) => {
+      await page.getByLabel('Requests per second').fill('500');
+      await page.getByRole('textbox', { name: 'Labels' }).fill('plan=gold');
+      await loseResponses(page, /admin\/tenants\/again$/);
+      await button(page, 'Save').click();
+      await shows(page, 'may or may not have succeeded');
+      await page.unrouteAll();
+      await button(page, 'Save').click();
+      await shows(page, 'Saved the settings of again.');
+    });
+  });
+
+  it('guards a replacing restore in the API reference, and doubts a lost response', async () => {
+    await callApi('PUT', '/admin/tenants/doomed', {});
+    await open('docs/#/t/default/postAdminRestore/', async (page) => {
+      await page.getByRole('textbox', { name: 'Body' }).fill('{"replace":true}');
+      await button(page, 'Send').click();
+      await page.getByRole('dialog').getByText('{"replace":true}').waitFor();
+      await shows(page, 'Type replace to confirm');
+      expect(await button(page, 'Send request').isDisabled()).toBe(true);
+      await goTo(page, 't/default/deleteAdminTenantsName/');
+      await focusIsIn(page, 'main');
+      await page.getByLabel('name', { exact: true }).fill('doomed');
+      await loseResponses(page, /admin\/tenants\/doomed/);
+      await button(page, 'Send').click();
+      await page.getByLabel('Tenant name').fill('doomed');
+      await confirm(page, 'Send request');
+      await shows(page, 'The request may or may not have succeeded');
+    });
+  });
+
+  it("finds any key of a lease, and shows a lock's whole name among the locks", async () => {
+    const db = clientOf('held');
+    const { id: lease } = await callApi('POST', '/t/held/v1/leases', { ttl: '1h' });
+    const keys = Array.from({ length: 120 }, (_, at) => `workers/${1_000 + at}`);
+    await Promise.all(keys.map((key) => db.put(key, '', { lease })));
+    const name = 'locks/billing/invoices/2027/acme-holdings-gmbh';
+    await callApi('POST', `/t/held/v1/locks/${name}`, { ttl: '1h' });
+    await db.put('customers/42/profile', 'data', { ttl: '1h' });
+    const waiter = { lease: '7', queue: true, ttl: '60m', owner: 'ann' };
+    await callApi('POST', '/t/held/v1/locks/customers/42', waiter);
+    await open('console/#/t/held/leases/', async (page) => {
+      await page.getByRole('searchbox').fill('workers/1119');
+      await page.getByRole('link', { name: 'workers/1119' }).waitFor();
+      await goTo(page, 't/held/locks/');
+      const cell = page.getByRole('cell', { name });
+      expect(await cell.evaluate((td) => td.scrollWidth <= td.clientWidth)).toBe(true);
+      await shows(page, 'Blocked by the key');
+      expect(await page.getByRole('heading', { name: /^Elections/ }).count()).toBe(0);
+    });
+  });
+});
