@@ -54,7 +54,7 @@ describe.skipIf(!existsSync(executablePath))('in Firefox', () => {
       await shows(each, 'Paid 30 credits.');
       await shows(each, 'you have 70 credits');
     }
-    const accountKey = await tab.$eval('#new-key', ({ textContent }) => textContent);
+    const accountKey = await tab.evaluate("document.getElementById('new-key').textContent");
     await tab.locator('#saved').click();
     await tab.locator('#sign-out').click();
     await shows(page, 'Invitation code');

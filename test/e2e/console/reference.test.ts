@@ -96,11 +96,11 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     }));
 
   it("describes a parameter in its route's own words", async () => {
-    const { paths } = await (await fetch(`${server.url}/openapi.json`)).json();
-    const textOf = ({ parameters }, name) =>
-      parameters.find((each) => each.name === name).description;
-    expect(textOf(paths['/admin/tenants/{name}'].patch, 'if-match')).toContain("tenant's record");
-    expect(textOf(paths['/admin/usage'].get, 'from')).toBe('The first day, in UTC');
+    const { paths } = await (await fetch(`${server.url}/openapi.json`)).json<OpenApi>();
+    const textOf = (path: string, method: string, name: string) =>
+      paths[path]?.[method]?.parameters.find((each) => each.name === name)?.description;
+    expect(textOf('/admin/tenants/{name}', 'patch', 'if-match')).toContain("tenant's record");
+    expect(textOf('/admin/usage', 'get', 'from')).toBe('The first day, in UTC');
   });
 
   it('reports an unknown address', async () => {

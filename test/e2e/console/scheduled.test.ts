@@ -1,5 +1,6 @@
 // @module-tag long
 /** The console's page of scheduled calls. The server has no application code, so its calls come from a backup. */
+import type { Route } from 'playwright-core';
 import { beforeAll, describe, expect, it, vi } from 'vitest';
 import { Application, send } from '../../control/calls.ts';
 import { minute } from '../../sim/disaster.ts';
@@ -75,9 +76,9 @@ describe.skipIf(isBrowserMissing)('the page of scheduled calls', () => {
     const { scheduled } = site.clientOf('raced');
     await site.open('console/#/t/raced/scheduled/', async (page) => {
       // The page sees an earlier call of this ID, which the application has replaced since.
-      const seen = async (route) => {
+      const seen = async (route: Route) => {
         const json = await (await route.fetch()).json();
-        json.calls = json.calls.map((call) => ({
+        json.calls = json.calls.map((call: { version: number }) => ({
           ...call,
           input: 'x'.repeat(5_000),
           version: call.version + 1,

@@ -22,9 +22,13 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
   it('ends the session of a link that was used after the list had loaded', async () => {
     await callApi('PUT', '/admin/tenants/team', {});
     await callApi('POST', '/t/team/v1/tokens', { name: 'shop', scope: 'read' });
-    const [ann, bob] = await Promise.all(
+    const links = await Promise.all(
       ['ann', 'bob'].map((name) =>
-        callApi('POST', '/t/team/v1/tokens', { name, scope: 'read', link: true }),
+        callApi<{ token: string }>('POST', '/t/team/v1/tokens', {
+          name,
+          scope: 'read',
+          link: true,
+        }),
       ),
     );
     await open('console/#/t/team/access/', async (page) => {
@@ -33,14 +37,13 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
       await row(/^ann unused link/)
         .getByRole('button', { name: 'Revoke' })
         .click();
-      for (const { token } of [ann, bob])
-        await callApi('POST', '/t/team/v1/sign-in', { link: token });
+      for (const { token } of links) await callApi('POST', '/t/team/v1/sign-in', { link: token });
       await confirm(page, 'Revoke token');
       await shows(page, 'Revoked token ann.');
       await row(/^bob signed in by link/).waitFor();
       await checkPage(page, 'token-types');
     });
-    const { tokens } = await callApi('GET', '/t/team/v1/tokens');
+    const { tokens } = await callApi<{ tokens: { name: string }[] }>('GET', '/t/team/v1/tokens');
     expect(tokens.map(({ name }) => name).sort()).toEqual(['bob', 'shop']);
   });
 
@@ -63,7 +66,7 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
   it('does nothing to the next customer of the same name', async () => {
     const suspended = async () => {
       await callApi('PUT', '/admin/tenants/acme', {});
-      return callApi('PATCH', '/admin/tenants/acme', { state: 'suspended' });
+      return callApi<{ revision: number }>('PATCH', '/admin/tenants/acme', { state: 'suspended' });
     };
     await suspended();
     await open('console/#/tenants/acme', async (page) => {
@@ -76,7 +79,7 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
       for (const [opener, submit] of [
         ['Grant access…', 'Create'],
         ['Clone tenant…', 'Clone'],
-      ]) {
+      ] as const) {
         await button(page, opener).click();
         await confirm(page, submit);
         await refusal.waitFor();
@@ -87,7 +90,7 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
       const [note, panel] = await Promise.all(
         ['.note', '.tenants-side'].map((part) => page.locator(part).boundingBox()),
       );
-      expect(note.x + note.width).toBeLessThan(panel.x);
+      expect(note && panel && note.x + note.width < panel.x).toBe(true);
       await button(page, 'Dismiss').click();
       await page.getByLabel('Requests per second').fill('5');
       await button(page, 'Save').click();
@@ -157,7 +160,7 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
 
   it("finds any key of a lease, and shows a lock's whole name among the locks", async () => {
     const db = clientOf('held');
-    const { id: lease } = await callApi('POST', '/t/held/v1/leases', { ttl: '1h' });
+    const { id: lease } = await callApi<{ id: string }>('POST', '/t/held/v1/leases', { ttl: '1h' });
     const keys = Array.from({ length: 120 }, (_, at) => `workers/${1_000 + at}`);
     await Promise.all(keys.map((key) => db.put(key, '', { lease })));
     const name = 'locks/billing/invoices/2027/acme-holdings-gmbh';

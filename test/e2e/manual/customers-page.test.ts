@@ -1,7 +1,7 @@
 // @module-tag long
 /** The page of examples/customers in Chromium, under lost responses, second tabs and ended sessions. */
 import type { Miniflare } from 'miniflare';
-import type { Browser, Page, Route } from 'playwright-core';
+import type { Browser, Cookie, Page, Route } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { checkPage, isBrowserMissing, openBrowser, withPage } from '../../support/browser.ts';
 import { pay, signIn, startCustomersSite } from '../../support/customers-site.ts';
@@ -18,6 +18,8 @@ const shows = (page: Page, text: string | RegExp) => page.getByText(text).waitFo
 const click = (page: Page, name: string, clickCount = 1) =>
   page.getByRole('button', { name }).click({ clickCount });
 const customerOf = (page: Page) => page.evaluate<string>('localStorage.customer');
+
+const cookieOf = async (page: Page) => (await page.context().cookies())[0] as Cookie;
 
 function withCustomer(use: (page: Page, accountKey: string) => Promise<void>): Promise<void> {
   return withPage(browser, url, async (page) => use(page, await signIn(page, 'Ann')));
@@ -217,7 +219,7 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
 
   it('refuses a copy of the cookie after a sign-out', () =>
     withCustomer(async (page) => {
-      const [{ name, value, expires }] = await page.context().cookies();
+      const { name, value, expires } = await cookieOf(page);
       expect(expires).toBeGreaterThan(Date.now() / 1_000);
       const statuses = () =>
         Promise.all(
@@ -234,7 +236,7 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
 
   it('reports a deletion whose response was lost', () =>
     withCustomer(async (page) => {
-      const [{ name, value }] = await page.context().cookies();
+      const { name, value } = await cookieOf(page);
       await page.route('**/my/account*', async (route) => {
         await fetch(route.request().url(), {
           method: 'DELETE',
