@@ -241,6 +241,33 @@ test('a large tenant gets a full backup each day, and incremental backups in bet
   expect(left).toEqual(['ok', ...Array(2).fill(expect.stringContaining('missing')), 'ok', 'ok']);
 });
 
+test.each([{}, { BACKUP_KEYS: 'ab'.repeat(32) }])(
+  'an idle tenant whose newest backup fails a check is unsaved, and is saved again (%o)',
+  async (vars) => {
+    beginIsolate();
+    fleet = new ManualFleet({
+      ...vars,
+      MEMBERS: '1',
+      BACKUP_EVERY: '1h',
+      BACKUPS: bucket as never,
+    });
+    await send('PUT', '/admin/tenants/acme');
+    await send('PUT', '/t/acme/v1/kv/a', '1');
+    await report('acme', 2);
+    await fleet.run(scheduleBackups(env()));
+    await fleet.runJobs();
+    const { backup } = await listEntryOf('acme');
+    (objects.get(backup) as Uint8Array).fill(7, -8);
+    const checks = async () => (await send('GET', '/admin/backups?tenant=acme&check=1')).json.items;
+    expect((await checks())[0].check).not.toBe('ok');
+    expect((await listEntryOf('acme')).fault).toContain('is damaged');
+    advanceClock(hour);
+    await fleet.runJobs();
+    expect((await listEntryOf('acme')).fault).toBeUndefined();
+    expect((await checks())[0].check).toBe('ok');
+  },
+);
+
 test('a new destination gets backups of all tenants, including unchanged ones', async () => {
   for (const name of ['acme', 'shop', 'zoo']) await report(name, 2);
   await fleet.run(scheduleBackups(env()));

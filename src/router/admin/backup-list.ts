@@ -25,11 +25,13 @@ import type { Admin } from '../../common/protocol/responses/admin.ts';
 import { configOf } from '../../common/settings/config.ts';
 import { readDeployment, startOf } from '../../control/backups/deployment.ts';
 import { holdRestored } from '../../control/backups/retention.ts';
+import type { TenantRef } from '../../control/backups/save.ts';
 import {
   type BackupStatus,
   backupStatusKey,
   nameOfLast,
   parseBackupStatuses,
+  recordDamage,
 } from '../../control/backups/status.ts';
 import {
   allDestinations,
@@ -298,7 +300,9 @@ async function listForTenant(call: Call, tenant: string, isChecked: boolean) {
       const chain = chainOf(all, backup);
       let check = chain === 'broken' ? brokenChain : undefined;
       if (chain !== 'broken' && isChecked && leftMs() > keysMs)
-        check = await checkChain(files, chain, checksums, leftMs() - keysMs);
+        check = await checkChain(files, chain, checksums, leftMs() - keysMs).catch((error) =>
+          reportFailedCheck(call, current, backup, error),
+        );
       const readKeyId = () => files.keyIdIn(backup.parts[0] as string);
       const needsKeyId =
         isChecked && (hasKeys || (chain !== 'broken' && check !== 'ok')) && leftMs() > 0;
@@ -328,7 +332,7 @@ async function listFolders(files: EncryptedFiles, name: string, ms: number): Pro
 /** The checksums of the backups that have been read, by name. */
 type Checksums = Map<string, Uint8Array>;
 
-/** Returns `ok` or a description of the problem, or undefined on a timeout. */
+/** Returns `ok`, or undefined on a timeout. Throws the problem that it finds. */
 async function checkChain(
   files: Files,
   chain: readonly Backup[],
@@ -353,8 +357,22 @@ async function checkChain(
     return await withTimeout(ms, readAll);
   } catch (error) {
     hasTimedOut = true;
-    return error instanceof TimeIsUp ? undefined : reasonOf(error);
+    if (error instanceof TimeIsUp) return undefined;
+    throw error;
   }
+}
+
+/** Returns the reason. A backup that was read, and is damaged, must not keep counting as the tenant's. */
+async function reportFailedCheck(
+  call: Call,
+  tenant: TenantRef | undefined,
+  { name }: Backup,
+  error: unknown,
+): Promise<string> {
+  const reason = reasonOf(error);
+  if (tenant && !(error instanceof StorageError))
+    await recordDamage(call, { name: tenant.name, id: tenant.id }, name, reason);
+  return reason;
 }
 
 /** The folder of a tenant with a jurisdiction ends with its id, which names the jurisdiction. */
