@@ -69,7 +69,13 @@ it('each write reaches its round, and an erasure leaves no backup', {
     const tenants = ['app', 'gone'];
     const written: number[] = [];
     for (const name of tenants) written.push((await send('PUT', `/t/${name}/v1/kv/a`, 1)).revision);
-    if (isRequested) await send('POST', '/admin/backups');
+    if (isRequested) {
+      // The last release ignores a request that arrives during its round.
+      const nextRound = async () =>
+        (await send('GET', '/admin/backups/status')).schedule.next_round_at;
+      await expect.poll(nextRound, round).not.toBeNull();
+      await send('POST', '/admin/backups');
+    }
     await expect.poll(() => tenants.map(savedRevision), round).toEqual(written);
   }
 
