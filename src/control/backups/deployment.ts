@@ -81,7 +81,7 @@ export function updateDeployment(
   });
 }
 
-/** A deployment that an older version has backed up did not start empty. */
+/** A deployment that already has backups did not start empty. */
 async function firstDeployment(context: ControlContext): Promise<Deployment> {
   const backupStatuses = await readRows(
     context,
@@ -179,7 +179,7 @@ async function newestForeignBackup(
   const all = (await listRegistryBackups(files)).filter(({ group }) => group !== ownId);
   const newest = (await deploymentsIn(files, all)).find((other) => !wasEmpty(other));
   if (newest) return newest.backups[0].atMs;
-  // Older versions and the CLI save no registry. A sample of their backups is enough.
+  // Some backups, such as the CLI's, come without a registry. A sample of those is enough.
   const backup = (await sampleOfTenantBackups(files)).find(
     ({ atMs, revision }) => revision > 1 && atMs < startOf(ownId),
   );

@@ -5,6 +5,17 @@
  * They cannot invent a fact that an old release did not record, so such a field is optional in today's form too.
  */
 
+import * as v from 'valibot';
+
+/** Versions 0.10.0 to 0.12.0 wrap a round's number of failures in an array if backups are encrypted. */
+export const storedFailuresSchema = v.union([v.number(), v.tuple([v.number()])]);
+
+export function upgradeRound<Stored extends { readonly failures: number | [number] }>(
+  stored: Stored,
+) {
+  return { ...stored, failures: Number(stored.failures) };
+}
+
 interface StoredTenantRestore {
   readonly result: string;
   readonly failures?: number;

@@ -29,6 +29,7 @@ import { memberStatus } from '../../group/status.ts';
 import type { ControlEnv } from '../env.ts';
 import { placesByRegion } from '../env.ts';
 import { dueKey } from '../jobs/job.ts';
+import { hasMoveWithoutJob } from '../legacy/repairs.ts';
 import { withVoters } from '../members/manual.ts';
 import { withMove } from '../members/move.ts';
 import { ignoreInvalidRow } from '../parse-row.ts';
@@ -367,8 +368,8 @@ async function recordAfter(
   const { env } = context;
   const { tenant, growsWithNodes, due } = record;
   const revision = tenant.revision + 1;
-  // Version 0.1.0 drops the job of a move, after it has applied this revision without the move's settings.
-  if (tenant.move && due === null)
+  // The group may have this revision without the move's settings, so the new job gets the next one.
+  if (hasMoveWithoutJob(record))
     return { ...record, tenant: { ...tenant, revision }, due: dueKey(dateMs(), tenant.id) };
   const size = groupSize(env);
   const voters = votersOf(usage);
@@ -392,7 +393,7 @@ async function recordAfter(
 
 /**
  * Starts the tenant's job if the group lacks its replicas or local reads. A client may have removed a replica, or
- * version 0.2.0 may have finished the job without them. A group that also lacks voters, as after a recovery, waits
+ * the job may have ended without them. A group that also lacks voters, as after a recovery, waits
  * for the operator's resize.
  */
 function withRepair(env: ControlEnv, record: TenantRecord, usage: TenantUsage): TenantRecord {

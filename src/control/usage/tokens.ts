@@ -15,8 +15,7 @@ import type { Tenant } from '../rows/record.ts';
 import { tokenReportSchema } from '../rows/usage-schema.ts';
 
 /**
- * This row exists for the registry, which holds the operator tokens, and for `default` if an
- * earlier release wrote it.
+ * This row exists for the registry, which holds the operator tokens, and may exist for `default`.
  */
 const tokensKey = (id: string) => `expiring-tokens/${id}`;
 
