@@ -7,7 +7,11 @@ import { releasedText, lastRelease as version } from './released-worker.ts';
 /** Returns the path of the command's script. */
 export async function installReleasedCli(directory: string): Promise<string> {
   const files = {
-    'quorate.mjs': releasedText(`cli-${version}.js`),
+    // That package has been renamed since.
+    'quorate.mjs': releasedText(`cli-${version}.js`).replaceAll(
+      '"prom-client"',
+      '"@prometheus-io/client"',
+    ),
     'worker.js': releasedText(`worker-${version}.js`),
     'build.json': JSON.stringify({ version, compatibility: await readCompatibility() }),
   };
