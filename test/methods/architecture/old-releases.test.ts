@@ -17,6 +17,7 @@ const oldReleasesIn = (text: string) =>
 it('no source outside the legacy files names a release before the last one', () => {
   const files = findFiles(
     '{cli,client,console,etcd,scripts,self-hosted,src}/**/*.{ts,tsx,mjs,proto}',
+    { cwd: '.' },
   )
     .map((path) => path.replaceAll('\\', '/'))
     .filter((path) => !mayMention.test(path));
