@@ -207,7 +207,8 @@ const jobs: Jobs<Store, Env> = {
   listPage: (store) => readLots(store, 'ORDER BY key'),
   select: (store) => readLots(store, "WHERE sku = 's7' ORDER BY expires, key"),
   async aggregate(store) {
-    const sums = await store.run('SELECT sku, sum(qty) FROM lots WHERE qty > 10 GROUP BY sku');
+    // The plus sign keeps SQLite from using the index, which would be much slower.
+    const sums = await store.run('SELECT sku, sum(qty) FROM lots WHERE qty > 10 GROUP BY +sku');
     check(sums.length === 20);
   },
   build: (store) => store.run('CREATE INDEX fresh ON lots (sku, expires, qty); DROP INDEX fresh'),

@@ -62,7 +62,7 @@ virtual('a build and a scan outlast compactions and writes between their steps',
   tenant.restart();
   let isDone = false;
   const query = db
-    .aggregate(lots, { where: { sku: { not: 'moved' } } })
+    .aggregate(lots, { where: { sku: { not: 'moved' } } }, { timeout: '1m' })
     .finally(() => (isDone = true));
   const revisions: number[] = [];
   while (!isDone) {
