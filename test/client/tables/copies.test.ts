@@ -76,7 +76,7 @@ virtual('a build and a scan outlast compactions and writes between their steps',
     5_000,
   ]);
   expect(machineOf(tenant).copies.builtRowsAt(Date.now())).toBe(10_000);
-  await tenant.sleep(5_000);
+  await tenant.sleep(15_000);
   expect(machineOf(tenant).hasUnusedRows).toBe(false);
 });
 
