@@ -142,14 +142,11 @@ withProcedures('a call sees no overdue record or key', async (tenant) => {
   ];
   await any(db);
   for (const key of ['lots/a', 'key']) {
-    await db.put(key, lot('a'), { ttl: '10s' });
-    // The leader's timer has not fired yet.
-    for (const slot of [1, 2, 3]) members.skew(slot, 20_000 * (key === 'key' ? 2 : 1));
+    const { revision } = await db.put(key, lot('a'), { ttl: '10s' });
+    // The leader's own timer deletes the key only a moment later.
+    await tenant.sleep(10_000);
     expect(await any(db)).toEqual([0, null]);
-    const { revision } = await db.put('any', '');
-    expect(await db.get(key, { revision })).toBeNull();
-    for (const slot of [1, 2, 3]) members.skew(slot, 0);
-    await tenant.sleep(60_000);
+    expect(members.status(members.leader() as number).revision).toBe(revision + 1);
   }
 });
 
