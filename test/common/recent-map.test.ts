@@ -18,3 +18,10 @@ test('stays bounded when entries are inserted on demand', () => {
   for (const key of ['b', 'c']) map.getOrInsertComputed(key, () => 3);
   expect([...map.keys()]).toEqual(['b', 'c']);
 });
+
+test('keeps an entry that is requested on demand again and again', () => {
+  const map = new RecentMap<string, number>(2);
+  for (const [value, key] of ['hot', 'a', 'hot', 'b', 'hot'].entries())
+    map.getOrInsertComputed(key, () => value);
+  expect(map.get('hot')).toBe(0);
+});

@@ -15,10 +15,11 @@ export class RecentMap<Key, Value> extends Map<Key, Value> {
     return this;
   }
 
-  /** The inherited method would insert without evicting. */
+  /** Also renews an existing entry. The inherited method would insert without evicting. */
   override getOrInsertComputed(key: Key, compute: (key: Key) => Value): Value {
-    if (!this.has(key)) this.set(key, compute(key));
-    return this.get(key) as Value;
+    const value = this.has(key) ? (this.get(key) as Value) : compute(key);
+    this.set(key, value);
+    return value;
   }
 
   override getOrInsert(key: Key, value: Value): Value {
