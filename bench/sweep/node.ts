@@ -41,7 +41,7 @@ const clocks = {
 const callsPerTurn = 200;
 
 /** Times calls that are sent one after another. */
-function asSubrequest(
+function inSequence(
   call: (site: Site, n: number, scale: Scale) => Promise<unknown>,
   count = callsPerTurn,
 ) {
@@ -54,17 +54,17 @@ function asSubrequest(
 }
 
 const putWith = (client: 'db' | 'plain') =>
-  asSubrequest((site, n) => site[client].put(`users/${idOf(n)}`, recordOf(n)));
+  inSequence((site, n) => site[client].put(`users/${idOf(n)}`, recordOf(n)));
 const incrementWith = (client: 'db' | 'plain') =>
-  asSubrequest((site, n) => site[client].increment(`hits/${idOf(n)}`));
+  inSequence((site, n) => site[client].increment(`hits/${idOf(n)}`));
 const burstWith = (client: 'db' | 'plain') =>
-  asSubrequest(
+  inSequence(
     (site, _, scale) =>
       Promise.all(times(300 * scale, (n) => site[client].put(`events/${idOf(n)}`, recordOf(n)))),
     1,
   );
 
-const putWithFetch = asSubrequest(async ({ server }, n) => {
+const putWithFetch = inSequence(async ({ server }, n) => {
   const init = { method: 'PUT', body: textOf(n) };
   return (await fetch(`${server.url}/v1/kv/users/${idOf(n)}`, init)).json();
 });
@@ -93,7 +93,7 @@ function liveChange(keysAt: (scale: Scale) => number) {
           await new Promise<void>((resolve) => (wake = resolve));
       };
       await change(site, 0);
-      return asSubrequest(change)(clock)(site, scale).finally(stop);
+      return inSequence(change)(clock)(site, scale).finally(stop);
     };
 }
 

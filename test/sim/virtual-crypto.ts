@@ -27,11 +27,11 @@ export function serializeCrypto(): void {
   const real = Object.getPrototypeOf(crypto.subtle);
   for (const name of operations)
     Object.assign(crypto.subtle, {
-      [name]: (...args: unknown[]) => asSubrequest(real[name].apply(crypto.subtle, args)),
+      [name]: (...args: unknown[]) => inOrder(real[name].apply(crypto.subtle, args)),
     });
 }
 
-function asSubrequest(result: Promise<unknown>): Promise<unknown> {
+function inOrder(result: Promise<unknown>): Promise<unknown> {
   const turn: Promise<void> = Promise.allSettled([running, result]).then(async () => {
     await setImmediate();
     if (running === turn) running = null;

@@ -32,7 +32,7 @@ export class Outbox {
   }
 
   /** Messages that `enqueue` adds may wait for later turns. */
-  asSubrequest(enqueue: () => void): void {
+  inTurn(enqueue: () => void): void {
     this.flush(sliceWatches);
     this.room = atOnceMax;
     enqueue();

@@ -283,7 +283,7 @@ virtual(
       });
       expect(error.message).toMatch(/busy kept changing.*increment.*lock/);
     }
-    const asSubrequest = (writer: Client) => writer.withLock('locks/turn', (lock) => add(lock));
-    expect(await whileBusy(() => asSubrequest(db), asSubrequest(distant))).toBeGreaterThan(1);
+    const underLock = (writer: Client) => writer.withLock('locks/turn', (lock) => add(lock));
+    expect(await whileBusy(() => underLock(db), underLock(distant))).toBeGreaterThan(1);
   },
 );

@@ -136,7 +136,7 @@ class Queue {
   private flush(): void {
     this.isFlushScheduled = false;
     while (this.inFlight < inFlightMax) {
-      const batch = this.takeForFlush();
+      const batch = this.takeBatch();
       if (batch.length === 0) break;
       this.inFlight += 1;
       let isCounted = true;
@@ -155,7 +155,7 @@ class Queue {
     if (this.inFlight === 0 && this.socket === null) this.onIdle();
   }
 
-  private takeForFlush(): QueuedCall[] {
+  private takeBatch(): QueuedCall[] {
     const taken: QueuedCall[] = [];
     let bytes = 0;
     let count = 0;
