@@ -8,6 +8,7 @@ import type { GroupRequest, GroupResult } from '../../src/group/result.ts';
 import type { Routing } from '../../src/group/routing.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 
+/** `reason` is added to etcd's error message. */
 export type ClusterResult = GroupResult & { readonly reason?: string };
 
 export interface MemberCalls {

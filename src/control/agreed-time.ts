@@ -1,3 +1,8 @@
+/**
+ * The time for decisions that delete something, or that set a date for it (consensus rule 21). In a cluster,
+ * this node's clock may be wrong, so the registry's leader supplies a time that a majority agrees with.
+ */
+
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { PingSchema, WallTimeSchema } from '../common/gen/member_pb.js';
 import { dateMs, steadyMs } from '../common/runtime/clock.ts';

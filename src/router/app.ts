@@ -80,7 +80,7 @@ export function createRouter(prefix = '', addApi?: AddApi) {
     app.on(method ?? 'ALL', path, (c) => handler(c.env, (name) => c.req.param(name)));
   /**
    * Serves a path that matches no route. It may be a non-canonical form of an etcd path
-   * (etcd/paths.ts).
+   * (http/paths.ts).
    */
   const serveUnrouted: ServeUnrouted = ({ request, env, ctx, options }, notFound) => {
     const url = requestUrl(request);

@@ -20,6 +20,11 @@ export interface NodeReports {
   metrics(env: RouterEnv, keepGoing: KeepAlive): Promise<string> | undefined;
 }
 
+/**
+ * A `ready` node has all the voters that it should have. On a `joining` node, some tenants have no
+ * voter yet. A `silent` node does not respond. An `expected` node was added, but has not been
+ * started yet. The members on a `disk-full` node do not participate.
+ */
 export type NodeState = 'ready' | 'joining' | 'silent' | 'disk-full' | 'expected';
 
 export interface ClusterHealth {

@@ -1,3 +1,5 @@
+/** The target, state and plan of a move, and what the planners of voters and of replicas share. */
+
 import type { MemberStatus } from '../../common/protocol/member.ts';
 import type { Move } from '../../common/protocol/responses/tenant.ts';
 import { dateMs } from '../../common/runtime/clock.ts';

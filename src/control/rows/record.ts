@@ -189,7 +189,7 @@ export interface TenantRecord {
   readonly isResizing: boolean;
   /**
    * The tenant has one member by default and not by choice, so it grows with the nodes
-   * (nodes/sizes.ts).
+   * (self-hosted/worker/control/sizes.ts).
    */
   readonly growsWithNodes: boolean;
   /** The state that `undelete` restores. Only a deleted tenant has one. */

@@ -1,3 +1,8 @@
+/**
+ * A survey scans all tenants, counts them, and returns the largest or those that need attention. It holds one page
+ * in memory. There is no index, because some reasons depend on the time.
+ */
+
 import { remainingMs } from '../../group/deadline.ts';
 import type { InvalidRow } from '../parse-row.ts';
 import type { Reason } from '../rows/alerts.ts';

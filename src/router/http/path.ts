@@ -66,7 +66,7 @@ export function confinedSite(url: string, prefix: string, tenant: OnlyTenant): N
 
 /**
  * A client whose base URL ends with a slash requests `//v1/kv/a`. Later slashes may belong to a
- * key. All other paths are etcd's, whose clients are redirected instead (etcd/paths.ts).
+ * key. All other paths are etcd's, whose clients are redirected instead (paths.ts).
  */
 function withoutExtraSlashes(path: string): string {
   if (!path.includes('//')) return path;

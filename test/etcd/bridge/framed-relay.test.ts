@@ -1,3 +1,5 @@
+/** The relay's end of the frames, with a scripted router. */
+
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
