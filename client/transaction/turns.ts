@@ -162,10 +162,8 @@ function waitingRoomOf(calls: Calls): WaitingRoom {
   const seats = Math.min(waitingReadsMax, Math.floor(concurrency / 2));
   // All clients of a page share its connections.
   const owner = pageLocation() && seats === waitingReadsMax ? globalThis : calls;
-  const room = waitingRooms.get(owner) ?? {
+  return waitingRooms.getOrInsertComputed(owner, () => ({
     seats,
     enter: createSemaphore(seats, Number.POSITIVE_INFINITY, () => {}),
-  };
-  waitingRooms.set(owner, room);
-  return room;
+  }));
 }

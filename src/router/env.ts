@@ -76,14 +76,10 @@ export function locatedEnv(env: RouterEnv, request: Request, isTrusted: () => bo
   const routerRegion = routerRegionOf(origin, request.headers.get('cf-placement'));
   const hasOwnHints = configOf(env).locationHints && !configOf(env).hasDefaultHints;
   const hints = hasOwnHints ? '' : (isTrusted() && hintsNear(origin)) || fallbackHints;
-  const cached = locatedEnvs(env);
-  const name = `${routerRegion} ${hints}`;
-  const located = cached.get(name) ?? {
+  return locatedEnvs(env).getOrInsertComputed(`${routerRegion} ${hints}`, () => ({
     ...withConfig(env, hints ? { locationHints: hints, hasDefaultHints: true } : {}),
     routerRegion,
-  };
-  cached.set(name, located);
-  return located;
+  }));
 }
 
 /** Returns the env for a caller whose token was verified after `locatedEnv` ran. */

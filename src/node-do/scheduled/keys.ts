@@ -1,6 +1,6 @@
 /** The idempotency keys of scheduled calls. */
 import { sha256 } from '@noble/hashes/sha2.js';
-import { bytesToHex, utf8ToBytes } from '@noble/hashes/utils.js';
+import { utf8ToBytes } from '@noble/hashes/utils.js';
 import type { CallHome, CallStep } from '../../common/gen/schedule_pb.js';
 import type { Call } from '../../kv/state/calls.ts';
 import type { Claim } from './claims.ts';
@@ -17,7 +17,7 @@ export function idempotencyKeyOf(
   return `${isClones ? hashOf(`${home.tenant} ${key}`) : key}-${progress.atMs}`;
 }
 
-const hashOf = (text: string) => bytesToHex(sha256(utf8ToBytes(text)).subarray(0, keyBytes));
+const hashOf = (text: string) => sha256(utf8ToBytes(text)).subarray(0, keyBytes).toHex();
 
 /**
  * Replaces the random keys of the calls that a scheduled procedure schedules. If a restore makes that procedure run

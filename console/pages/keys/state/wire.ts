@@ -57,8 +57,7 @@ export function isSameValue(first: Value, second: Value): boolean {
 }
 
 /** Percent-encodes a key for a URL. This also works for binary keys. */
-export const percentEncode = (bytes: Uint8Array): string =>
-  Array.from(bytes, (byte) => `%${byte.toString(16).padStart(2, '0')}`).join('');
+export const percentEncode = (bytes: Uint8Array): string => bytes.toHex().replace(/../g, '%$&');
 
 /** Creates the item for a key that this page has written. */
 export function itemOf(name: string, bytes: Uint8Array, revision: number): Item {
