@@ -247,7 +247,7 @@ function decodeField(text: string, encoding?: string): Uint8Array {
 /** Percent-encodes any bytes for a query. */
 export function inQuery(key: Key): string {
   if (typeof key === 'string') return encodeURIComponent(wellFormed(key, 'a key'));
-  return (ArrayBuffer.isView(key) ? key : encodeKey(key)).toHex().replace(/../g, '%$&');
+  return encodeKey(key).toHex().replace(/../g, '%$&');
 }
 
 /** Percent-encodes a name as one segment of a path. `description` describes the name in an error. */
