@@ -57,10 +57,7 @@ export default {
   async fetch(request, env, ctx) {
     const [, name, n] = new URL(request.url).pathname.split('/');
     if (name === 'quorate') return api.fetch(request, env, ctx);
-    await operations[name as Operation](
-      connect(openStore(env), { cf: request.cf, once: false }),
-      Number(n),
-    );
+    await operations[name as Operation](connect(openStore(env), { cf: request.cf }), Number(n));
     return new Response(null);
   },
 } satisfies ExportedHandler<QuorateEnv>;

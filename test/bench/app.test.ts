@@ -124,7 +124,7 @@ it('finds the rate at which a shared object saturates', async () => {
   expect(rate).toBeLessThan(525);
 });
 
-it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4), ...locks.slice(2, 3)])(
+it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4), ...locks.slice(2, 4)])(
   'the manual has the price of $operation',
   async (workload) => {
     const page = readFileSync('docs/reference/costs.md', 'utf8');
@@ -137,15 +137,15 @@ it.each([...writes.slice(1, 2), ...sessionsAndLimits.slice(3, 4), ...locks.slice
   },
 );
 
-it('quiet customers with daily reports seldom call the registry', async () => {
-  const row = { operation: 'pay', perDay: 24, reports: 'daily' } as const;
+it('quiet customers seldom call the registry', async () => {
+  const row = { operation: 'pay', perDay: 24 } as const;
   const { registryCalls } = await measureCustomers(row, 1);
   expect(registryCalls).toBeGreaterThan(0);
   expect(registryCalls).toBeLessThanOrEqual(0.25);
 });
 
 it("a customer's day includes one backup of the store, and one of the registry", async () => {
-  const row = { operation: 'pay', perDay: 1, reports: 'daily', hasBackups: true } as const;
+  const row = { operation: 'pay', perDay: 1, hasBackups: true } as const;
   const { backups } = await measureCustomers(row, 1);
   expect(backups.map((name) => name.split('/')[0])).toEqual(['_registry', 'customer-0']);
 });
