@@ -3,6 +3,7 @@
 import { expect, test } from 'vitest';
 import { dayMs } from '../../src/common/util/parse-time.ts';
 import { type Deployment, hour, minute } from '../sim/disaster.ts';
+import { Application, mark } from './calls.ts';
 import { captureLog, deployed, put } from './recovery.ts';
 
 const log = captureLog();
@@ -97,4 +98,20 @@ test('an erasure of a backup that waits for its batch leaves neither a file nor 
   await site.world.pass(5 * minute);
   expect(await erasure).toMatchObject({ json: { deleted_files: 2 } });
   expect([site.bucket.names('b/'), await failing(site)]).toEqual([[], 0]);
+});
+
+test('each round saves the writes of scheduled calls, although they cause no nightly report', async () => {
+  const site = new Application({ BACKUP_EVERY: '1d' });
+  site.countsUsage = true;
+  await site.must('PUT', '/admin/tenants/acme', {});
+  await site.withStore('acme', (db) =>
+    db.transaction((tx) => void tx.schedule(mark, undefined, { id: 'a', every: '5h' })),
+  );
+  await site.backUp();
+  for (let day = 0; day < 3; day += 1) {
+    await site.world.pass(dayMs - (site.world.now % dayMs) - minute);
+    const { usage } = await site.must('GET', '/admin/tenants/acme?fresh=true');
+    await site.world.pass(5 * minute);
+    expect(site.bucket.names('acme/').at(-1)).toMatch(`.r${usage.revision}.`);
+  }
 });

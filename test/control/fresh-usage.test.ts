@@ -83,3 +83,13 @@ test('a fresh export has each tenant once, across its pages', { tags: 'long' }, 
   expect(pages.length).toBeGreaterThan(1);
   expect(pages.flatMap(({ items }) => items).map(({ id }) => id)).toEqual(['acme', ...others]);
 });
+
+test('a fresh export has the requests that an outage of the registry has held back', async () => {
+  const { site, exported } = await deploy();
+  await site.world.pass(23 * hour);
+  site.group('_system').refuse = () => true;
+  await site.world.pass(8 * hour);
+  site.group('_system').refuse = () => false;
+  const { warning, text } = await exported('from=2027-01-01&to=2027-01-01&fresh=true');
+  expect([warning, JSON.parse(text).items]).toMatchObject([null, [{ requests: 3 }]]);
+});
