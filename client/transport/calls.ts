@@ -14,6 +14,7 @@ import { type Failure, invalid, type QuorateError } from '../errors.ts';
 import { turnHintOf } from '../transaction/turn-hint.ts';
 import { backoffMs, childOf, msOf, nowMs, pause, stopwatch } from '../util/time.ts';
 import { StartingWatches } from '../watches/starting-watches.ts';
+import { type Attempt, Batches } from './batches.ts';
 import { abortedBy, deadline, type Limits, startsOver, timedOut, within } from './deadline.ts';
 import {
   type AttemptFailure,
@@ -47,6 +48,8 @@ const serviceMaxMs = 60_000;
 const slowMs = 900;
 
 export const defaultConcurrency = 64;
+/** By default, this many calls can be in flight if they share their requests. */
+const sharedConcurrency = 512;
 
 export class Calls {
   readonly settings: Settings;
@@ -55,17 +58,18 @@ export class Calls {
   readonly session = new Session();
   readonly startingWatches = new StartingWatches();
   readonly gate: ReturnType<typeof createSemaphore>;
+  private readonly sharedGate: ReturnType<typeof createSemaphore>;
+  readonly batches: Batches;
   readonly breaker: ReturnType<typeof createBreaker>;
   /** Whether the service has ever responded, which proves that its URL is not mistyped. */
   hasWorked = false;
 
   constructor(settings: Settings) {
     this.settings = settings;
-    this.gate = createSemaphore(
-      settings.concurrency ?? defaultConcurrency,
-      settings.queue ?? 10_000,
-      settings.emit,
-    );
+    const { concurrency = defaultConcurrency, queue = 10_000, emit } = settings;
+    this.gate = createSemaphore(concurrency, queue, emit);
+    this.sharedGate = createSemaphore(sharedConcurrency, queue, emit);
+    this.batches = new Batches(settings, this.gate);
     this.breaker = createBreaker(settings.emit);
   }
 
@@ -97,9 +101,12 @@ export class Calls {
         throw errorOf(failure);
     }
     const isAdmitted = !this.breaker.isOpen();
-    return this.gate(
+    const lacksPermit =
+      this.settings.concurrency === undefined && this.batches.wouldShare(this.base, request);
+    const sent = lacksPermit ? { ...request, lacksPermit } : request;
+    return (lacksPermit ? this.sharedGate : this.gate)(
       limits,
-      (permit) => retry(this, request, limits, permit, isAdmitted),
+      (permit) => retry(this, sent, limits, permit, isAdmitted),
       request.isFinal,
     ) as Promise<T>;
   }
@@ -190,7 +197,10 @@ async function retry(
     const isStopped = isStoppedByCaller(calls, failure, signal);
     const failsOver = canFailOver(calls, failure, failures);
     // Until every node has failed, the service may be healthy.
-    calls.breaker.count(permit, isStopped || failsOver ? null : isOutage(failure));
+    calls.breaker.count(
+      permit,
+      isStopped || failsOver || failure.isEcho ? null : isOutage(failure),
+    );
     const error = resends.record(failure);
     const waitMs = retryDelayMs(failure, failures, failsOver);
     const leavesRetryToCaller = startsOver in limits && isCreating(error);
@@ -337,10 +347,10 @@ async function attemptAt(
       ? request.path
       : `${request.path}${request.path.includes('?') ? '&' : '?'}timeout=${serviceMs}ms`;
   const controller = new AbortController();
+  const sent: Attempt = { base, path, request, signal: controller.signal, attemptMs: serviceMs };
   const exchange = async (): Promise<AttemptResult> => {
     try {
-      const url = base + path;
-      const response = await send(calls.settings, url, request, controller.signal, serviceMs);
+      const response = await calls.batches.send(sent);
       calls.unusable.delete(base);
       request.onHeaders?.(response.headers, response.status);
       turnHintOf(request.options)?.onResponse?.(response.headers.get('kv-turn'));
@@ -370,7 +380,9 @@ async function attemptAt(
     return { failure: abortedBy(signal, isWrite) };
   });
   calls.hasWorked ||= !result.failure;
-  return result.failure ? { failure: failedAt(calls, base, result.failure) } : result;
+  if (!result.failure) return result;
+  const failure = failedAt(calls, base, result.failure);
+  return { failure: sent.isEcho ? { ...amended(failure, {}), isEcho: true } : failure };
 }
 
 type AttemptResult =

@@ -97,6 +97,8 @@ export function noReply(
 export interface AttemptFailure extends Failure {
   /** From the response's Retry-After header. */
   readonly waitMs?: number;
+  /** Another call of the same batch reports this failure to the circuit breaker. */
+  readonly isEcho?: boolean;
 }
 
 /** A full tenant is not an outage, because it still reads and deletes. */

@@ -64,6 +64,8 @@ export interface ApiRequest {
   readonly single?: boolean;
   /** Keeps or ends a lock, lease or claim, so it is sent before queued calls, and even while the circuit is open. */
   readonly isFinal?: boolean;
+  /** The call expects to share a request, so only that request counts toward the default `concurrency`. */
+  readonly lacksPermit?: boolean;
   /** Returns the time since the first attempt that may have taken effect, if there was one. */
   readonly ageMs?: (() => number) | undefined;
   /** The caller has chosen the idempotency key, so an earlier attempt of its task may have sent it too. */

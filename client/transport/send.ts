@@ -7,6 +7,15 @@ import type { ApiRequest, Binding, Settings } from './request.ts';
 
 const json = 'application/json';
 
+/** Returns the items of the request's Prefer header. */
+export function preferencesOf({ taskAgeMs }: Settings, request: ApiRequest): string[] {
+  const { headers, options } = request;
+  const ageMs = (request.hasChosenKey && taskAgeMs) || request.ageMs;
+  const age = ageMs && headers?.['idempotency-key'] && `resend-age=${Math.ceil(ageMs()) / 1_000}`;
+  const all = [headers?.prefer, age, ...(turnHintOf(options)?.preferences ?? [])];
+  return all.filter(Boolean) as string[];
+}
+
 export async function send(
   settings: Settings,
   url: string,
@@ -16,12 +25,10 @@ export async function send(
 ): Promise<Response> {
   const { method, headers, body, kind, options, binding = settings.binding } = request;
   const { cf, uncached } = settings;
-  const ageMs = (request.hasChosenKey && settings.taskAgeMs) || request.ageMs;
   const ignoresRevision = embeddedStore(binding) && (options as RevisionHint)?.[revisionHint];
-  const age = ageMs && headers?.['idempotency-key'] && `resend-age=${Math.ceil(ageMs()) / 1_000}`;
-  const { prefer: given, ...others } = headers ?? {};
+  const { prefer: _, ...others } = headers ?? {};
   const turn = turnHintOf(options);
-  const prefer = [given, age, ...(turn?.preferences ?? [])].filter(Boolean);
+  const prefer = preferencesOf(settings, request);
   // A gateway's own CORS rules may not allow Prefer, whereas Accept needs no permission.
   const isInAccept = pageLocation() && (method !== 'GET' || turn) && !others['kv-fence'];
   const preferences =

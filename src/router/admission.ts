@@ -59,6 +59,8 @@ export interface RequestContext {
   readonly presented: PresentedCredentials;
   /** Undefined outside the Workers runtime. */
   readonly ctx: ExecutionContext | undefined;
+  /** Passes another request to the router, with this one's bindings and options. */
+  readonly enter?: (request: Request, ctx?: ExecutionContext) => Response | Promise<Response>;
 }
 
 export type Serve = (incoming: RequestContext, tenant: TenantId) => Response | Promise<Response>;

@@ -73,7 +73,16 @@ export function createRouter(prefix = '', addApi?: AddApi) {
         ? siteOf(requestUrl(request), prefix, configOf(env).tenantHost)
         : { ...confinedSite(requestUrl(request), prefix, onlyTenant), granted };
     const presented = granted ? nothingPresented : presentedCredentials(request);
-    const response = app.fetch(request, { request, env, options, site, presented, ctx });
+    const again: RequestContext['enter'] = (other, ctx) => enter(other, own, ctx, options);
+    const response = app.fetch(request, {
+      request,
+      env,
+      options,
+      site,
+      presented,
+      ctx,
+      enter: again,
+    });
     return Promise.resolve(response).then((ready) => uncachedByDefault(ready, site.path));
   }
   const route: AddRoute = (path, handler, method) =>

@@ -50,6 +50,8 @@ export interface RequestRuntime {
   readonly keepBatch: KeepAlive | null;
   /** Aborts the request immediately, including its sockets and any unsent data. */
   readonly abort: (reason: string) => void;
+  /** Passes another request through the whole router, as if it had arrived beside this one. An embedded store has no router. */
+  readonly reenter?: ((request: Request) => Response | Promise<Response>) | undefined;
   /** Only a drill uses this, to call the Worker's own entry point `KV` through a binding. */
   readonly ctx?: { readonly exports?: { KV?(options: object): KVNamespace } } | undefined;
 }

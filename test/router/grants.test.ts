@@ -92,6 +92,7 @@ describe("the router's tables", { tags: 'long' }, () => {
     }
     expect(served).toMatchInlineSnapshot(`
       [
+        "200 POST /v1/batch",
         "400 GET /v1/watch websocket",
         "200 GET /v1/leases",
         "200 GET /v1/leases/{id}",

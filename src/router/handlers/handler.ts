@@ -40,13 +40,15 @@ export function internalError(error: unknown, { path }: NamedSite): Response {
  * Without an ExecutionContext, background work is never canceled and a request cannot be aborted.
  */
 export function runtimeOf(incoming: RequestContext): RequestRuntime {
-  const { ctx, options } = incoming;
+  const { ctx, options, enter } = incoming;
   const keepGoing = keepGoingIn(ctx, incoming);
   return {
     options,
     ctx: ctx as RequestRuntime['ctx'],
     keepGoing,
     keepBatch: hasCrossRequestPromises ? keepGoing : null,
+    reenter:
+      enter && ((request) => enter(request, ctx && ({ waitUntil: keepGoing } as ExecutionContext))),
     // workerd treats a `retryable` error as a lost connection, and logs any other error.
     abort: (reason) => ctx?.abort?.(Object.assign(new Error(reason), { retryable: true })),
   };

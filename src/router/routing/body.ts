@@ -61,11 +61,15 @@ function parse(text: string): unknown {
   }
 }
 
-export async function readText(call: Call, isLogin = false): Promise<string> {
+export async function readText(
+  call: Call,
+  isLogin = false,
+  bytesMax = bodyBytesMax,
+): Promise<string> {
   if (call.request.headers.get('content-length') === '0') return '';
   const bytes = isLogin
     ? readBytes({ ...call, memory: null }, loginBytesMax)
-    : readBytes(call, bodyBytesMax);
+    : readBytes(call, bytesMax);
   const text = decodeText(await bytes);
   if (text === null)
     throw new Refusal(

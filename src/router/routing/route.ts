@@ -65,6 +65,8 @@ interface RouteSpec<Spec extends QuerySpec, Body> {
   readonly headers?: readonly RequestHeader[];
   /** The schema of the JSON body. A schema that accepts `undefined` makes the body optional. */
   readonly body?: v.GenericSchema<unknown, Body>;
+  /** The limit of the JSON body, if it is lower than the usual one. */
+  readonly bodyBytesMax?: number;
   /** True if the body is read as raw bytes, whatever its content type. */
   readonly takesBytes?: true;
   /** The responses by status. Every other response is a problem document (problems.ts). */

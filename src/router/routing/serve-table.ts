@@ -73,7 +73,9 @@ export async function serveTable(
     if (route.createsCredentials && site.granted)
       throw new Refusal('permission-denied', 'a caller with a grant cannot create tokens or users');
     const bodyText =
-      route.body === undefined ? '' : await readText(call, route.path === '/v1/sign-in');
+      route.body === undefined
+        ? ''
+        : await readText(call, route.path === '/v1/sign-in', route.bodyBytesMax);
     const body = route.body === undefined ? undefined : parseBody(bodyText, route.body);
     const served = route.serve({ call, query, body, bodyText, pathParam, ...runtime });
     if (route.finishes) runtime.keepGoing(Promise.resolve(served).catch(() => {}));

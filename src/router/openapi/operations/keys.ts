@@ -69,6 +69,11 @@ for (const { key, revision } of items) console.log(key, revision);`,
     headers: { accept: 'text/event-stream' },
     response: eventOf('change', { revision: 2, events: [put] }),
   },
+  'POST /v1/batch': {
+    text: 'Send several small requests in one. Each has the result that it would have alone, and the results arrive as JSON lines in any order. An empty batch returns the limit on the number of calls.',
+    body: { calls: [] },
+    response: { calls_max: 128 },
+  },
   'POST /v1/txn': {
     text: 'Run a transaction. Evaluates the conditions, then runs the reads and writes atomically.',
     problems: [

@@ -4,6 +4,7 @@
  * compares them (src/kv/commands/once.ts).
  */
 
+import { sha256 } from '@noble/hashes/sha2.js';
 import { dateMs, steadyMs } from '../../../common/runtime/clock.ts';
 import { joinBytes } from '../../../common/util/bytes.ts';
 import type { IdempotencyMark } from '../../../group/prepare.ts';
@@ -14,6 +15,8 @@ import type { Call } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
 
 const hashBytes = 16;
+/** The native hash is faster for more bytes, but its call costs more than a small input does. */
+const inTickBytesMax = 1_024;
 /** The key may be quoted, as in the draft, or unquoted, as many clients send it. */
 const keyPattern = /^(?:"([ !#-[\]-~]{1,255})"|([!#-[\]-~]{1,255}))$/;
 /** The client's own keys, which it needs only while it retries. */
@@ -87,6 +90,10 @@ function normalizeUrl(encoded: string): string {
 }
 
 export async function hashOf(...parts: readonly Uint8Array[]): Promise<Uint8Array> {
-  const digest = await crypto.subtle.digest('SHA-256', joinBytes(parts));
-  return new Uint8Array(digest).subarray(0, hashBytes);
+  const bytes = joinBytes(parts);
+  const digest =
+    bytes.length <= inTickBytesMax
+      ? sha256(bytes)
+      : new Uint8Array(await crypto.subtle.digest('SHA-256', bytes));
+  return digest.subarray(0, hashBytes);
 }
