@@ -20,7 +20,7 @@ import type { Call } from '../../../kv/state/calls.ts';
 import type { Platform } from '../../platform.ts';
 import { type Ending, isFailure } from '../endings.ts';
 import { logAttempt } from '../retries.ts';
-import { runTask } from './attempt.ts';
+import { claimMarginMs, runTask } from './attempt.ts';
 
 export interface TaskPlatform
   extends Pick<Platform, 'wallTime' | 'now' | 'randomId' | 'functionOf' | 'logFailure' | 'abort'> {
@@ -40,9 +40,10 @@ const keepAliveMs = 10_000;
 const alarmWaitMs = 1_000;
 /** A task's ending waits this long for its neighbors, so that one commit serves them all. */
 const reportWaitMs = 250;
-/** The pause doubles, because the leader wakes further objects while none can reach it. */
+/** A lost batch is fetched again often, as long as its claims may still be used or given back. */
 const firstPauseMs = 500;
-const pauseMaxMs = 4_000;
+/** Later pauses are long, because the leader wakes further objects while none can reach it. */
+const laterPauseMs = 4_000;
 /** A report is repeated at least this long, because its lost response may have had a batch. */
 const repeatMs = 60_000;
 
@@ -174,12 +175,13 @@ export class TaskObject {
     const fields = { object: platform.name, instance, endings, wantsBatch };
     const deadline = platform.now() + Math.max(repeatMs, untilMs - platform.wallTime());
     this.mustAsk = false;
-    let mustRepeat = endings.length > 0;
-    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMaxMs)) {
+    const hurryUntil = platform.now() + claimMarginMs;
+    for (let mustRepeat = endings.length > 0; ;) {
       const result = await platform.exchange(create(TaskReportSchema, fields));
       if (typeof result !== 'string') return result;
       mustRepeat ||= result === 'unknown';
       if (!mustRepeat || result === 'deleted' || platform.now() >= deadline) return null;
+      const pauseMs = platform.now() < hurryUntil ? firstPauseMs : laterPauseMs;
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   }
