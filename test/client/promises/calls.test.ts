@@ -275,19 +275,15 @@ test.each<[string, Responder]>([
   await expect(fakeService([respond]).db.put('a', 1, { once: false })).rejects.toThrow(cause);
 });
 
-describe.each([
-  ['Deno', {}, true],
-  ['Bun', { S3Client: {} }, true],
-  ['Bun', {}, false],
-])('on %s %j', (runtime, value, canStream) => {
-  beforeEach(() => void vi.stubGlobal(runtime, value));
+describe.each(['Deno', 'Bun'])('on %s', (runtime) => {
+  beforeEach(() => void vi.stubGlobal(runtime, {}));
 
-  test('a write is streamed if possible, so that the runtime cannot resend it', async () => {
+  test('a write is streamed, so that the runtime cannot resend it', async () => {
     const { db, inits } = nodes([page(400)]);
     await Promise.allSettled([db.put('a', 'one'), db.delete('a'), db.get('a')]);
     for (const { method, body, ...init } of inits) {
       const isStream = body instanceof ReadableStream;
-      expect(isStream, method).toBe(canStream && method !== 'GET');
+      expect(isStream, method).toBe(method !== 'GET');
       const request = new Request('https://a.example', { ...init, method, body } as RequestInit);
       expect(await request.text()).toBe(method === 'PUT' ? 'one' : '');
     }
