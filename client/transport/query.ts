@@ -83,11 +83,7 @@ const plainName = /^[\w~-][\w.~:-]*(\/[\w~-][\w.~:-]*)*$/;
 export function pathOf(key: Key, query: string, route = 'kv'): string {
   if (typeof key === 'string' && plainName.test(key))
     return `/v1/${route}/${key}${query && `?${query}`}`;
-  const name = encodeKey(key)
-    .toBase64()
-    .replaceAll('+', '-')
-    .replaceAll('/', '_')
-    .replaceAll('=', '');
+  const name = encodeKey(key).toBase64({ alphabet: 'base64url', omitPadding: true });
   return `/v1/${route}?key64=${name}${query && `&${query}`}`;
 }
 

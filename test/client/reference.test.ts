@@ -35,7 +35,7 @@ test('the examples have no type errors', () => {
     export default [${examples.map(({ run }) => run).join(',\n')}];`;
   writeFileSync(join(directory, 'examples.ts'), source);
   const flags = `--noEmit --strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess
-    --allowImportingTsExtensions --module preserve --target es2024 examples.ts`.split(/\s+/);
+    --allowImportingTsExtensions --module preserve --target esnext examples.ts`.split(/\s+/);
   const tsc = resolve('node_modules/typescript/bin/tsc');
   const { stdout, status } = spawnSync(process.execPath, [tsc, ...flags], { cwd: directory });
   expect([String(stdout), status]).toEqual(['', 0]);

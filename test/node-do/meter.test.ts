@@ -8,6 +8,8 @@ import type { Cluster } from '../sim/cluster.ts';
 import { get, put, putOp, startCluster } from '../sim/support.ts';
 
 const hourMs = 3_600_000;
+/** A few requests are reported in the following night. */
+const untilMorningMs = 30 * hourMs;
 
 /** Keeps the last figures of each instance, as the registry would. */
 class Registry {
@@ -110,7 +112,7 @@ it('a serializable read at a follower counts there', async () => {
   const { cluster, registry } = await startMetered();
   const before = registry.requests;
   await get(cluster, 2, 'a', { serializable: true });
-  await cluster.world.pass(1_000);
+  await cluster.world.pass(untilMorningMs);
   expect(registry.requests - before).toBe(1);
 });
 
@@ -123,7 +125,7 @@ it('a report that the registry rejected is resent, with separate figures for eac
   registry.accepts = true;
   registry.instances.clear();
   await put(cluster, 1, 'a', '3');
-  await cluster.world.pass(1_000);
+  await cluster.world.pass(untilMorningMs);
   const days = [...registry.instances.values()];
   expect(days.map(({ requests }) => requests).sort()).toEqual([1, 2]);
   expect(new Set(days.map(({ day }) => day)).size).toBe(2);

@@ -3,12 +3,13 @@
 import { describe, expect, it } from 'vitest';
 import type { RouterEnv } from '../../src/router/env.ts';
 import { createRouter } from '../support/router.ts';
+import { routing } from '../support/routing.ts';
 
 const html = 'text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8';
 
 function get(url: string, headers: Record<string, string> = {}, env: object = {}, root = '') {
   const request = new Request(url, { headers: { host: new URL(url).host, ...headers } });
-  return createRouter(root).fetch(request, { OPEN_DEFAULT: 'true', ...env } as RouterEnv);
+  return createRouter(root).fetch(request, { OPEN_DEFAULT: 'true', routing, ...env } as RouterEnv);
 }
 
 describe('the console', () => {

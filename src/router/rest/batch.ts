@@ -9,6 +9,7 @@ import type { RequestRuntime } from '../env.ts';
 import { FramedRequest } from '../http/framed-request.ts';
 import { type Call, json } from '../routing/call.ts';
 import { Refusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import { BatchResults } from './batch-results.ts';
 
 /** On Cloudflare's free plan, a request has 10 ms of CPU time, however many calls it carries. */
@@ -36,7 +37,7 @@ const dotSegment = /^[^?]*\/(?:\.|%2e){1,2}(?:[/?]|$)/i;
 const query =
   /^[^?]*(?:\?(?:(?:key64|timeout|ttl|lease|prev|revision|consistency|max_staleness|min_revision|via)=[\w%.+~-]*(?:&|$))*)?$/;
 
-const callSchema = v.strictObject({
+const callSchema = requestObject({
   method: v.picklist(['GET', 'PUT', 'POST', 'DELETE']),
   path: v.pipe(
     v.string(),

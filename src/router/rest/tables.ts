@@ -8,6 +8,7 @@ import { prepareRead } from '../../group/prepare.ts';
 import { sendPrepared } from '../../group/send-prepared.ts';
 import { type Call, checkCaller, json, sendRequest } from '../routing/call.ts';
 import { isRefusal, type ProblemCode, Refusal, storeRefusal } from '../routing/problems.ts';
+import { requestObject } from '../routing/request-object.ts';
 import { queryMembers } from './cluster/report.ts';
 import { itemOf, keyText } from './keys/item.ts';
 import { refuseOtherTenant } from './keys/same-tenant.ts';
@@ -16,8 +17,9 @@ import { refuseOtherTenant } from './keys/same-tenant.ts';
 const checkedLater = v.optional(v.unknown());
 
 const queryFields = {
-  table: checkedLater,
-  where: checkedLater,
+  table: v.unknown(),
+  // A null that was computed by mistake must not select every row.
+  where: v.exactOptional(v.unknown()),
   order_by: checkedLater,
   limit: checkedLater,
   cursor: checkedLater,
@@ -27,8 +29,8 @@ const queryFields = {
   request_id: v.optional(v.pipe(v.string(), v.minLength(16), v.maxLength(64))),
 };
 
-export const selectBody = v.strictObject(queryFields);
-export const aggregateBody = v.strictObject({
+export const selectBody = requestObject(queryFields);
+export const aggregateBody = requestObject({
   ...queryFields,
   group_by: checkedLater,
   sum: checkedLater,

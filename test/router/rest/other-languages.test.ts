@@ -117,6 +117,7 @@ describe('null', () => {
           'jurisdiction',
           'link',
           'tenant_id',
+          'where',
         ],
       ]),
     );
