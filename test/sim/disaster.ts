@@ -89,7 +89,7 @@ export class Deployment extends Fleet {
   override envOf(instance: Instance, tenant = '_system'): RouterEnv {
     const BACKUPS = this.bucket.binding(async () => {
       if (!instance.isStopped) this.group(tenant).onStep(instance.slot);
-      if (!instance.isStopped) this.group(tenant).countCall(instance.meter, 'external');
+      if (!instance.isStopped) this.group(tenant).countCall(instance.meter, 'internal');
       const wait = () => (instance.isStopped ? new Promise(() => {}) : this.sleep(this.bucketMs));
       await (instance.meter.connections?.run(wait) ?? wait());
     });
