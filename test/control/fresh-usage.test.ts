@@ -38,15 +38,16 @@ test("a tenant's record queries its members only on request", async () => {
   });
 });
 
-test('an export warns until 06:00 on the next day, and is then complete', async () => {
+test('an export is complete at 06:00 on the next day, but only a fresh one can promise that', async () => {
   const { site, exported } = await deploy();
   const day = 'from=2027-01-01&to=2027-01-01';
   expect((await exported('')).warning).toMatch('usage from 2027-01-01 on may be incomplete');
   await site.world.pass(29.5 * hour);
-  expect((await exported(day)).warning).toMatch('--fresh');
+  expect((await exported(day)).warning).toMatch('until 06:00');
   await site.world.pass(0.5 * hour);
   const { warning, text } = await exported(day);
-  expect([warning, JSON.parse(text).items]).toMatchObject([null, [{ requests: 3 }]]);
+  expect(warning).toMatch('any member that has not reached the registry');
+  expect(JSON.parse(text).items).toMatchObject([{ requests: 3 }]);
 });
 
 test.for(['fresh=true', 'fresh=true&id=acme'])(

@@ -30,10 +30,18 @@ test('a short history shrinks the backup, and exports that reach beyond it warn'
     await site.world.pass(2 * hour);
   };
   await recoverWith('35d', true);
-  expect(await exportFrom('2026-01-01')).toEqual([200, 100, null]);
+  expect(await exportFrom('2026-01-01')).toEqual([
+    200,
+    100,
+    expect.not.stringContaining('KEEP_USAGE_DAYS'),
+  ]);
   await recoverWith('35', true);
   expect(await exportFrom('2026-01-01')).toEqual([200, 35, expect.stringContaining('2026-11-28')]);
-  expect(await exportFrom('2026-11-28')).toEqual([200, 34, null]);
+  expect(await exportFrom('2026-11-28')).toEqual([
+    200,
+    34,
+    expect.not.stringContaining('KEEP_USAGE_DAYS'),
+  ]);
   // The tenant sends no report, so only the backup is shortened.
   await recoverWith('7', false);
   await recoverWith('', false);

@@ -48,6 +48,7 @@ it('a request that woke the members is counted, though they are evicted after it
   tags: 'long',
 }, async () => {
   const { cluster, registry } = await startMetered();
+  await cluster.world.pass(untilMorningMs);
   const before = registry.requests;
   for (let n = 0; n < 60; n += 1) {
     await put(cluster, 1, 'a', String(n));
@@ -56,8 +57,8 @@ it('a request that woke the members is counted, though they are evicted after it
   }
   await applyState(cluster, 2n, State.DELETED);
   expect(registry.requests - before).toBe(60);
-  // A member reports once it has counted an eighth of the day's usage.
-  expect(registry.reports).toBeLessThan(35);
+  // Fewer than 64 requests wait for the night, or for the tenant's deletion.
+  expect(registry.reports).toBeLessThan(5);
 });
 
 it('a busy node saves the usage about once a minute, and counts each request once', {
@@ -68,15 +69,15 @@ it('a busy node saves the usage about once a minute, and counts each request onc
   onTestFinished(() => busy.mockRestore());
   // The simulator otherwise skips a member's pauses.
   cluster.yieldMs = 500;
-  const before = { requests: registry.requests, reports: registry.reports };
   const saved = () => Number(cluster.sql(1).first('SELECT requests FROM used_day')?.[0]);
-  for (let n = 0; n < 80; n += 1) {
+  const before = { requests: saved(), reports: registry.reports };
+  for (let n = 0; n < 140; n += 1) {
     await put(cluster, 1, 'a', String(n));
     await cluster.world.pass(1_000);
   }
   expect(registry.reports - before.reports).toBe(1);
   await cluster.world.pass(10_000);
-  expect(saved() - before.requests).toBe(80);
+  expect(saved() - before.requests).toBe(140);
 });
 
 it('the sparse requests of a tenant without settings are estimated, with few reports', {
@@ -110,6 +111,7 @@ it('a leader that hands over reports everything, because a move removes it next'
 
 it('a serializable read at a follower counts there', async () => {
   const { cluster, registry } = await startMetered();
+  await cluster.world.pass(untilMorningMs);
   const before = registry.requests;
   await get(cluster, 2, 'a', { serializable: true });
   await cluster.world.pass(untilMorningMs);
@@ -131,10 +133,10 @@ it('a report that the registry rejected is resent, with separate figures for eac
   expect(new Set(days.map(({ day }) => day)).size).toBe(2);
 });
 
-it('a member with counted usage becomes idle without a timer or an alarm', async () => {
+it('a member whose usage has been reported stays idle without a timer or an alarm', async () => {
   const { cluster, registry } = await startMetered();
   await put(cluster, 1, 'a', '2');
-  await cluster.world.pass(1_000);
+  await cluster.world.pass(untilMorningMs);
   const set = cluster.alarms(1).set.length;
   const { reports } = registry;
   expect(cluster.status(1).atRest).toBe(true);

@@ -97,8 +97,9 @@ export async function readUsage(call: Call, query: Query): Promise<Response> {
       from <= deletedUntil &&
         `usage before ${formatDay(deletedUntil + 1)} may be incomplete, because ${spelled('KEEP_USAGE_DAYS')} has shortened the history`,
       !query.fresh &&
-        to >= firstOpenDay &&
-        `usage from ${formatDay(Math.max(from, firstOpenDay))} on may be incomplete, because tenants report a day until 06:00 UTC on the next. To query them now, pass --fresh (fresh=true)`,
+        (to >= firstOpenDay
+          ? `usage from ${formatDay(Math.max(from, firstOpenDay))} on may be incomplete, because tenants report a day until 06:00 UTC on the next. To query them now, pass --fresh (fresh=true)`
+          : 'the usage may be incomplete, because it omits any member that has not reached the registry. To query the members, pass --fresh (fresh=true)'),
       missed.length > 0 && unknown,
     ].filter(Boolean);
     if (warnings.length > 0) response.headers.set('kv-warning', warnings.join('; '));

@@ -18,10 +18,10 @@ const checkedLater = v.optional(v.unknown());
 
 const queryFields = {
   table: v.unknown(),
-  // A null that was computed by mistake must not select every row.
+  // A null that was computed by mistake must not lift a condition or a limit.
   where: v.exactOptional(v.unknown()),
   order_by: checkedLater,
-  limit: checkedLater,
+  limit: v.exactOptional(v.unknown()),
   cursor: checkedLater,
   writes: checkedLater,
   revision: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),

@@ -115,6 +115,7 @@ describe('null', () => {
           'id',
           'if_empty',
           'jurisdiction',
+          'limit',
           'link',
           'tenant_id',
           'where',
