@@ -68,6 +68,32 @@ withDistantQuorum(
   },
 );
 
+/** Lets 30 calls each count the lots and add one. Returns the runs and the milliseconds that they took. */
+async function raceToNumber({ db }: VirtualTenant, where: { sku?: string }) {
+  state.chosen = async (tx, id) => {
+    state.runs += 1;
+    const { count } = await tx.aggregate(lots, { where });
+    tx.put(`lots/new-${id}`, lot('a'));
+    return count;
+  };
+  let counts: unknown[] = [];
+  const ms = await timed(async () => (counts = await all(30, (id) => any(db, id))));
+  expect(new Set(counts).size).toBe(30);
+  return { runs: state.runs, ms };
+}
+
+withDistantQuorum('after a conflict, calls with long queries take turns', async (tenant) => {
+  await load(tenant.db, 4_500);
+  expect((await raceToNumber(tenant, {})).runs).toBeLessThan(4 * 30);
+});
+
+withDistantQuorum('calls that have waited for a build see pending writes again', async (tenant) => {
+  await load(tenant.db, 4_500);
+  const { runs, ms } = await raceToNumber(tenant, { sku: 'a' });
+  expect(runs).toBeLessThan(4 * 30);
+  expect(ms).toBeLessThan(500);
+});
+
 withDistantQuorum('a call does not commit on a pending write that has failed', async (tenant) => {
   const { db } = tenant;
   await load(db, 2, () => lot('a'));

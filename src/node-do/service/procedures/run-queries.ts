@@ -29,6 +29,8 @@ import type { Prediction } from './prediction.ts';
 const stepsMax = 16;
 /** What a query that ends within its first step counts as. */
 const stepsOfShortQuery = 0.25;
+/** A low estimate of the rows in a step, because returning a row costs more than reading it. */
+const rowsPerStep = 128;
 
 export interface RunQuery {
   readonly kind: QueryKind;
@@ -103,6 +105,8 @@ export class SnapshotQueries implements RunQueries {
   private readonly current: ReadonlySet<string>;
   /** The run keeps the results of its queries. */
   private readonly memory = new Share('replies', maxRequestTimeoutMs);
+  /** About how many steps the queries would take in an ordinary run, without building a copy. */
+  private steps = 0;
 
   /** The snapshot has no overdue key in the ranges of `current`. */
   constructor(send: Send, revision: number, current: readonly Bounds[]) {
@@ -129,7 +133,14 @@ export class SnapshotQueries implements RunQueries {
     const { kvs, json, problem, detail, key } = fromBinary(TableResultSchema, outcome.value);
     if (problem === 'snapshot-expired') return 'snapshot';
     if (problem) throw new QueryError(problem as QueryError['code'], detail, binaryString(key));
-    return { kvs, fields: JSON.parse(json), pending: [] };
+    const found = JSON.parse(json);
+    this.steps += stepsOfShortQuery + found.rows_read / rowsPerStep;
+    return { kvs, fields: found, pending: [] };
+  }
+
+  /** Whether an ordinary run could probably serve these queries, now that their copies are ready. */
+  get areShort(): boolean {
+    return this.steps <= stepsMax;
   }
 
   release(): void {
