@@ -44,7 +44,7 @@ export class Order {
     this.name = [table, ...terms.map(({ name, sign }) => `${sign > 0 ? '' : '-'}${name}`)].join();
     if (cursor === undefined || cursor === null) return;
     const [name, ...rank] = decoded(cursor);
-    const fits = terms.every(({ type }, at) => rank[at] === null || typeof rank[at] === type);
+    const fits = terms.every(({ type }, at) => isOfType(rank[at], type));
     if (name !== this.name || !fits) refuse('the cursor is not one of this table and order');
     this.after = rank as Rank;
   }
@@ -61,6 +61,11 @@ export class Order {
   cursorOf(rank: Rank): string {
     return base64Encode(new TextEncoder().encode(JSON.stringify([this.name, ...rank])), 'url');
   }
+}
+
+/** JSON reads 1e999 as infinity but writes it as null, so a guard with that bound would protect no row. */
+function isOfType(value: unknown, type: string): boolean {
+  return value === null || (type === 'number' ? Number.isFinite(value) : typeof value === type);
 }
 
 function decoded(cursor: unknown): unknown[] {

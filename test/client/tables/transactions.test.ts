@@ -238,3 +238,12 @@ virtual(
     await tenant.client({ token }).transaction(countAndPut);
   },
 );
+
+virtual('a cursor is refused if a guard could not express its bound', async ({ db }) => {
+  const pageAfter = (qty: string) => {
+    const cursor = Buffer.from(`["lots/*,-qty,-",${qty},"lots/z"]`).toString('base64url');
+    return db.transaction((tx) => tx.select(lots, { orderBy: { qty: 'desc' }, cursor }));
+  };
+  expect((await pageAfter('1e99')).items).toEqual([]);
+  await expect(pageAfter('1e999')).rejects.toMatchObject({ code: 'bad-query' });
+});
