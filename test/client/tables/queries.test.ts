@@ -138,6 +138,13 @@ virtual('skip leaves out a condition, but 0 and false do not', async ({ db }) =>
   expect(counts).toEqual([3, 3, 3, 3, 3, 1, 1, 2, 0, 0]);
 });
 
+virtual('NOT excludes only the rows that pass all its conditions', async ({ db }) => {
+  await load(db, 3, (n) => lot('a', '', n));
+  const one = await db.aggregate(lots, { where: { NOT: { sku: 'a', qty: 1 } } });
+  const each = await db.aggregate(lots, { where: { NOT: { OR: [{ sku: 'a' }, { qty: 1 }] } } });
+  expect([one.count, each.count]).toEqual([2, 0]);
+});
+
 virtual("only a prefix's direct children, or a pattern's keys, are rows", async ({ db }) => {
   const keys = [
     'd/',
