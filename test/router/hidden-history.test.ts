@@ -125,6 +125,32 @@ test.each(Object.entries(oldReads))('%s shows a deleted value only briefly', asy
   expect(await receive({ ...visitor, history: true }, kind)).toSatisfy(showsSecret);
 });
 
+test('a query and a guard show a deleted record only briefly', async () => {
+  const { site, receive, write } = await deploy();
+  await write('PUT', 'r/1', JSON.stringify({ note: secret }));
+  await write('DELETE', 'r/1');
+  const table = { keys: 'r/', columns: { note: 'string' } };
+  const query = { table, where: { note: secret }, revision: 5, writes: [] };
+  const writer = { scope: 'write' };
+  const { items, guard } = JSON.parse(await receive(writer, post('/v1/select', query)));
+  expect(JSON.stringify(items)).toSatisfy(showsSecret);
+  // The commit fails, which shows that the deleted record has matched.
+  const commit = { compare: [{ prefix: 'r/', target: 'guard', value: guard }], then: [put] };
+  const requests = [
+    post('/v1/select', query),
+    post('/v1/aggregate', query),
+    post('/v1/txn', commit),
+    post('/v1/txn', commit, { 'idempotency-key': 'k' }),
+  ];
+  await site.world.pass(7 * minuteMs);
+  for (const request of requests) {
+    expect(await receive(writer, request)).toContain('history: true');
+    expect(await receive({ ...writer, history: true }, request)).toMatch(
+      /phone number|"count":1|"succeeded":false/,
+    );
+  }
+});
+
 test('an old revision is reported as compacted, also through a cursor', async () => {
   const { site, receive, write } = await deploy();
   await write('PUT', 'p/3', secret);
