@@ -228,6 +228,23 @@ virtual(
   },
 );
 
+virtual('a scheduled call fails if its queries outlast its timeout', async (tenant) => {
+  const { db } = tenant;
+  const scan = async (tx: Transaction) => {
+    for (let count = 0; count < 10; count++) await tx.aggregate(lots);
+  };
+  const slow = procedure('slow', scan, { timeout: '1s', attempts: 2 });
+  listFunctions(tenant, new Listing([slow]));
+  await load(db, 5_000);
+  tenant.members.overrides = () => ({ yieldTurn: (ms) => tenant.sleep(ms || 100) });
+  tenant.restart();
+  await db.transaction((tx) => void tx.schedule(slow));
+  await tenant.sleep(30_000);
+  expect(await listed(tenant)).toMatchObject([
+    { state: 'failed', attempts: 2, error: expect.stringContaining('within its timeout') },
+  ]);
+});
+
 withProcedures(
   'a call that queries gets the errors of a transaction, and must not wait for anything else',
   async (tenant) => {
