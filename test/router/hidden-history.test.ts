@@ -1,3 +1,4 @@
+// biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** A grant without `history: true` shows no old data and no authors, on any route. */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test } from 'vitest';
