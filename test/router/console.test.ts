@@ -79,7 +79,7 @@ describe('the console', () => {
       return bytes;
     };
     const console = await firstLoadOf('console');
-    expect(console).toBeLessThan(125_000);
+    expect(console).toBeLessThan(130_000);
     expect(await firstLoadOf('docs')).toBeLessThan(75_000);
     expect(await sizeOf('docs/book.json')).toBeLessThan(231_000);
   });

@@ -8,7 +8,7 @@ import { useQuery } from '../../../shared/query.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { type ChangeKind, changedKeys, compare } from '../state/compare.ts';
 import type { Store } from '../state/store.ts';
-import { goTo, revisionRange, select } from '../state/view.ts';
+import { goTo, periodOf, revisionRange, select } from '../state/view.ts';
 import { ValueDifference } from '../value/difference.tsx';
 import { revertLabel } from '../write/button-labels.ts';
 import { dryRun, type Effects, effectsOf, revert, type Target } from '../write/revert.ts';
@@ -18,10 +18,6 @@ const shownMax = 200;
 const previewEveryMs = 3_000;
 /** Dragging along the timeline passes many revisions, which need no preview. */
 const settleMs = 150;
-
-/** Returns the phrase that follows "3 keys changed". `to` is null for the current revision. */
-export const periodOf = (at: number, to: number | null): string =>
-  to === null ? `since revision ${count(at)}` : `by revision ${count(to)}`;
 
 /** Returns the effects of a revert, or null while they load or if `target` is null. */
 function useEffects(target: Target | null) {

@@ -3,14 +3,16 @@
 import type { JSX } from 'preact';
 import { baseOf, token } from '../../../core/service.ts';
 import { useBusy } from '../../../shared/busy.ts';
+import { onDemand } from '../../../shared/on-demand.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notifyError } from '../../../shared/toasts.tsx';
 import { openNewKey } from '../edit/drafts.ts';
 import type { Store } from '../state/store.ts';
 import { revisionRange, task } from '../state/view.ts';
 import { ChangeHistory } from './change-history.tsx';
-import { ChangedKeys } from './changed-keys.tsx';
 import { Title } from './title.tsx';
+
+const ChangedKeys = onDemand(async () => (await import('../later.ts')).ChangedKeys);
 
 export function FolderView({
   store,

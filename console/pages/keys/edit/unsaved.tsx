@@ -1,12 +1,14 @@
 /** Reminds the user of work that has not been saved, and leads back to it. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { onDemand } from '../../../shared/on-demand.tsx';
 import { pluralize } from '../../../shared/text.ts';
 import type { Store } from '../state/store.ts';
 import { closeTask, task } from '../state/view.ts';
 import { hasUnsavedNewKey } from './drafts.ts';
-import { PlanView } from './plan-view.tsx';
 import { stagedIn, unstage } from './staged.ts';
+
+const PlanView = onDemand(async () => (await import('../later.ts')).PlanView);
 
 export function Unsaved({ store }: { readonly store: Store }): JSX.Element {
   const { length } = stagedIn(store);

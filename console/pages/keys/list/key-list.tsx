@@ -5,7 +5,6 @@ import { route } from '../../../core/route.ts';
 import { Choice } from '../../../shared/choice.tsx';
 import { count, pluralize } from '../../../shared/text.ts';
 import { rowHeight, VirtualList } from '../../../shared/virtual-list.tsx';
-import { periodOf } from '../detail/changed-keys.tsx';
 import { FolderActions } from '../detail/folder-view.tsx';
 import { compare } from '../state/compare.ts';
 import type { Store } from '../state/store.ts';
@@ -14,6 +13,7 @@ import {
   type Order,
   onlyChanged,
   order,
+  periodOf,
   query,
   reveal,
   revisionRange,

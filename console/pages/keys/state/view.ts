@@ -1,6 +1,7 @@
 /** The UI state of the Keys page that is not part of its URL. */
 import { signal } from '@preact/signals';
 import { navigate, route, view } from '../../../core/route.ts';
+import { count } from '../../../shared/text.ts';
 
 export type Order = 'tree' | 'names' | 'latest';
 
@@ -39,6 +40,10 @@ export function revisionRange(): RevisionRange {
   const [from, until] = [Number(at) || null, Number(to) || null];
   return { at: from, to: from !== null && until !== null && until > from ? until : null };
 }
+
+/** Returns the phrase that follows "3 keys changed". `to` is null for the current revision. */
+export const periodOf = (at: number, to: number | null): string =>
+  to === null ? `since revision ${count(at)}` : `by revision ${count(to)}`;
 
 export function goTo({ at, to }: RevisionRange, path = route.peek().path): void {
   const options = {
