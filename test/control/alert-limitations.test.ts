@@ -46,7 +46,7 @@ for (const [size, alerts] of [
 ] as const)
   withAcme(
     `one slow voter of ${size} causes ${alerts.length} alerts`,
-    { nodes: 5, size, seed: 3 },
+    { nodes: 5, size, seed: 4 },
     async (run, view) => {
       const { fleet } = run;
       Object.assign(fleet.layout, { distanceMs: 10 });

@@ -7,6 +7,7 @@ import { regionOfSlot } from '../../src/common/placement/location-hints.ts';
 import type { Tenant } from '../../src/common/protocol/responses/tenant.ts';
 import { configOf } from '../../src/common/settings/config.ts';
 import { envAtReportedHome } from '../../src/control/tenants/home.ts';
+import { routing } from '../support/routing.ts';
 import { captureLog } from './recovery.ts';
 
 captureLog();
@@ -29,7 +30,9 @@ test.each([
   [{ SERVING_SINCE: '1' }, [1], { 1: 'apac' }, ''],
 ])('with %j, the voters %j in %j get the hints "%s"', (env, voters, regions, hints) => {
   const usage = { members: [...voters, 717], learners: [717], regions };
-  expect(configOf(envAtReportedHome(env as never, usage as never)).locationHints).toBe(hints);
+  expect(
+    configOf(envAtReportedHome({ ...env, routing } as never, usage as never)).locationHints,
+  ).toBe(hints);
 });
 
 test('stores keep their places through a dry run, a replacement and two recoveries', async () => {

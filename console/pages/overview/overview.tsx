@@ -220,7 +220,7 @@ function Charts({ data }: { readonly data: Data }): JSX.Element {
   );
   const isKnown = plots[0]?.isKnown ?? [];
   const whyNoDays = days
-    ? 'No usage has been recorded yet.'
+    ? 'No usage has been recorded yet. A quiet tenant reports it during the next night.'
     : backups
       ? 'Daily usage is recorded only for tenants that an operator has created.'
       : 'Usage records are unavailable.';

@@ -275,8 +275,8 @@ function TenantFacts({
       {used && (
         <>
           <br />
-          This month: {pluralize(used.requests, 'request')}, {pluralize(used.rows_written, 'row')}{' '}
-          written
+          This month, as reported so far: {pluralize(used.requests, 'request')},{' '}
+          {pluralize(used.rows_written, 'row')} written
         </>
       )}
     </p>

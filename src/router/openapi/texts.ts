@@ -4,6 +4,7 @@ import type { AccessLevel } from '../routing/route.ts';
 /** The operations by their tags, in the order in which a reader needs them. */
 export const groups: readonly { readonly name: string; readonly tags: readonly string[] }[] = [
   { name: 'Keys', tags: ['kv', 'touch', 'increment', 'txn', 'batch', 'watch', 'changes'] },
+  { name: 'Queries', tags: ['select', 'aggregate', 'copies'] },
   { name: 'Leases', tags: ['leases'] },
   { name: 'Locks and elections', tags: ['locks', 'elections'] },
   { name: 'Scheduled work', tags: ['scheduled'] },

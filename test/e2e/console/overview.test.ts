@@ -124,6 +124,8 @@ describe.skipIf(isBrowserMissing)('the console', () => {
   };
 
   it('shows a reader the overview by keyboard, and lets the idle tenant sleep', async () => {
+    // So few requests would be reported only at night.
+    await callApi('GET', '/admin/usage?fresh=true');
     await open('t/acme/keys/', reader, async (page) => {
       const urls: string[] = [];
       page.on('request', (request) => urls.push(request.url()));

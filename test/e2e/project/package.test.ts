@@ -485,7 +485,7 @@ describe('the package quorate', () => {
     writeFileSync(worker, readFileSync(worker, 'utf8').replace('export default app', extended));
     cpSync(join(import.meta.dirname, 'customer-recipes.js'), join(project, 'recipes.test.js'));
     await compileWorker(project, 'recipes.ts', '--skipLibCheck');
-    expect(await runVitest(project)).toContain('16 passed');
+    expect(await runVitest(project)).toContain('17 passed');
   });
 
   it('passes the test of docs/develop/scheduled-work.md', async () => {

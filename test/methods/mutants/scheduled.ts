@@ -458,8 +458,8 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'a retry of a task states no age',
-    within: 'send',
-    find: 'request.hasChosenKey && settings.taskAgeMs',
+    within: 'preferencesOf',
+    find: 'request.hasChosenKey && taskAgeMs',
     replace: 'false',
     foundBy: 'a late retry does not repeat',
   },
