@@ -48,9 +48,6 @@ export const batchOf = (
   body: `{"calls":[${calls.join()}]}`,
 });
 
-export const hasResults = ({ ok, headers }: Response): boolean =>
-  ok && headers.get('content-type') === 'application/x-ndjson';
-
 interface Result {
   readonly index: number;
   readonly status: number;

@@ -3,14 +3,7 @@
  * gets the response that it would get alone, and a lost batch is a lost request for each of its calls.
  */
 import { nowMs, onAbort } from '../util/time.ts';
-import {
-  batchLengthMax,
-  batchOf,
-  encodeCall,
-  hasResults,
-  isBatchable,
-  readResults,
-} from './batch-format.ts';
+import { batchLengthMax, batchOf, encodeCall, isBatchable, readResults } from './batch-format.ts';
 import { BatchSupport } from './batch-support.ts';
 import { deadline, within } from './deadline.ts';
 import { refusal } from './failures.ts';
@@ -164,7 +157,8 @@ export class Batches {
       });
     const exchange = async () => {
       const response = await send(this.settings, base + request.path, request, signal);
-      if (!hasResults(response)) return { response, text: await response.text() };
+      // The content type does not decide, because a gateway may change it.
+      if (!response.ok) return { response, text: await response.text() };
       await readResults(response, (index, result) => {
         open.get(index)?.response.resolve(result);
         open.delete(index);

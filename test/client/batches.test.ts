@@ -254,3 +254,16 @@ test.each(seedsFor(scaled(400)))(
     expect(await runCalls(seed, true)).toEqual(await runCalls(seed, false));
   },
 );
+
+test.each(['application/x-ndjson; charset=utf-8', 'application/json'])(
+  'a gateway that changes the type of the results to %s fails no write',
+  async (type) => {
+    const site = await start({ once: false });
+    site.gateway = async (url, init, serve) => {
+      const response = await serve(url, init);
+      return new Response(response.body, { ...response, headers: { 'content-type': type } });
+    };
+    const outcomes = await site.all(times(8, () => outcomeOf(site.db.increment('n'))));
+    expect([outcomes, site.requests]).toEqual([Array(8).fill('ok'), [8]]);
+  },
+);
