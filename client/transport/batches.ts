@@ -138,9 +138,14 @@ export class Batches {
   private sendAlone(attempt: Attempt): Promise<Response> {
     const { base, path, request, signal, attemptMs } = attempt;
     const run = () => send(this.settings, base + path, request, signal, attemptMs);
-    return request.lacksPermit
-      ? this.gate({ signal, [deadline]: nowMs() + attemptMs }, run)
-      : run();
+    return request.lacksPermit ? this.withPermit(signal, attemptMs, run) : run();
+  }
+
+  /** The permit is returned when `signal` aborts, because a request that ignores its signal need never end. */
+  private withPermit<T>(signal: AbortSignal, waitMs: number, run: () => Promise<T>): Promise<T> {
+    return this.gate({ signal, [deadline]: nowMs() + waitMs }, () =>
+      within({ signal, [deadline]: Infinity }, run()),
+    );
   }
 
   private async sendBatch(all: readonly Waiting[], request: ApiRequest): Promise<void> {
@@ -168,7 +173,7 @@ export class Batches {
     try {
       const attemptMs = Math.min(...all.map(({ attempt }) => attempt.attemptMs));
       const refused = await (all.every(({ attempt }) => attempt.request.lacksPermit)
-        ? this.gate({ signal, [deadline]: nowMs() + attemptMs }, exchange)
+        ? this.withPermit(signal, attemptMs, exchange)
         : exchange());
       if (refused) this.handleRefusal(base, [...open.values()], refused.response, refused.text);
     } catch (error) {

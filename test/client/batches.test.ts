@@ -267,3 +267,13 @@ test.each(['application/x-ndjson; charset=utf-8', 'application/json'])(
     expect([outcomes, site.requests]).toEqual([Array(8).fill('ok'), [8]]);
   },
 );
+
+test.each([1, 2])('requests of %i calls that never end return their permits', async (calls) => {
+  const site = await start({ breaker: false });
+  const { gateway } = site;
+  site.gateway = () => new Promise(() => {});
+  for (const _ of times(64, String))
+    await site.all(times(calls, () => outcomeOf(site.db.get('a', { timeout: '50ms' }))));
+  site.gateway = gateway;
+  expect(await site.all([outcomeOf(site.db.get('a'))])).toEqual(['ok']);
+});
