@@ -197,10 +197,8 @@ async function retry(
     const isStopped = isStoppedByCaller(calls, failure, signal);
     const failsOver = canFailOver(calls, failure, failures);
     // Until every node has failed, the service may be healthy.
-    calls.breaker.count(
-      permit,
-      isStopped || failsOver || failure.isEcho ? null : isOutage(failure),
-    );
+    const isInconclusive = isStopped || failsOver || failure.isEcho || isQueuedOut(failure);
+    calls.breaker.count(permit, isInconclusive ? null : isOutage(failure));
     const error = resends.record(failure);
     const waitMs = retryDelayMs(failure, failures, failsOver);
     const leavesRetryToCaller = startsOver in limits && isCreating(error);
@@ -232,6 +230,9 @@ function isStoppedByCaller(calls: Calls, failure: Failure, signal?: AbortSignal)
   if (signal?.aborted || failure.code === 'aborted') return true;
   return isOutOfSubrequests(failure, calls.settings.binding);
 }
+
+/** Whether the attempt has never left the client's own queue. */
+const isQueuedOut = ({ code, status }: Failure) => code === 'queue-full' && !status;
 
 /** Another node is tried at once. The same node gets a backoff, and at least the time that it has requested. */
 function retryDelayMs(failure: AttemptFailure, failures: number, failsOver: boolean): number {

@@ -277,3 +277,17 @@ test.each([1, 2])('requests of %i calls that never end return their permits', as
   site.gateway = gateway;
   expect(await site.all([outcomeOf(site.db.get('a'))])).toEqual(['ok']);
 });
+
+test("calls that time out in the client's queue do not open the circuit", async () => {
+  const events: string[] = [];
+  const site = await start({ onEvent: ({ type }) => events.push(type) });
+  site.gateway = (url, init, serve) => site.fleet.sleep(3_000).then(() => serve(url, init));
+  const large = times(64, (at) => site.db.put(`k${at}`, 'x'.repeat(9_000)));
+  const outcomes = new Set<string>();
+  for (const _ of times(12, String))
+    for (const outcome of await site.all([outcomeOf(site.db.get('a', { timeout: '100ms' }))]))
+      outcomes.add(outcome);
+  await site.all(large);
+  expect([...outcomes]).toEqual(['queue-full not-applied']);
+  expect(events).not.toContain('circuit');
+});
