@@ -47,7 +47,7 @@ export class Batches {
   /** Limits the requests in flight. */
   private readonly gate: ReturnType<typeof createSemaphore>;
   private readonly support: BatchSupport;
-  private readonly mayShare: boolean;
+  private readonly hasPlainFetch: boolean;
   /** The attempts of this tick that may share a request. */
   private readonly waiting = new Map<string, Waiting[]>();
   /** The attempts that have no response yet. */
@@ -59,7 +59,14 @@ export class Batches {
     this.gate = gate;
     this.support = new BatchSupport(binding);
     // Any other binding may treat each call differently, for example by adding its caller's credentials.
-    this.mayShare = !binding || Object.prototype.toString.call(binding) === '[object Fetcher]';
+    this.hasPlainFetch = !binding || Object.prototype.toString.call(binding) === '[object Fetcher]';
+  }
+
+  /** Next.js replaces `fetch`, at any time, with one that marks or interrupts the render that calls it. */
+  private get mayShare(): boolean {
+    return (
+      this.hasPlainFetch && !(!this.settings.binding && '__nextPatched' in Object(globalThis.fetch))
+    );
   }
 
   /** Whether the request would now be sent in a batch, if other calls were ready. */

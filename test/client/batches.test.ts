@@ -1,5 +1,6 @@
 /** Concurrent calls share a request, and each has the result that it would have alone. */
-import { afterEach, describe, expect, test } from 'vitest';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
 import { BatchResults } from '../../src/router/rest/batch-results.ts';
 import { problem } from '../../src/router/routing/problems.ts';
@@ -290,4 +291,21 @@ test("calls that time out in the client's queue do not open the circuit", async 
   await site.all(large);
   expect([...outcomes]).toEqual(['queue-full not-applied']);
   expect(events).not.toContain('circuit');
+});
+
+test("under Next.js, one render's interruption does not reach the calls of another", async () => {
+  const { fleet, all } = await start();
+  const render = new AsyncLocalStorage<'static' | 'dynamic'>();
+  const fetch: Serve = async (url, init) => {
+    if (render.getStore() === 'static')
+      throw Object.assign(new Error('Dynamic server usage'), { digest: 'DYNAMIC_SERVER_USAGE' });
+    return fleet.stream(new Request(url, init));
+  };
+  vi.stubGlobal('fetch', Object.assign(fetch, { __nextPatched: true }));
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const db = connect('http://next.test', { token: 'secret' });
+  await all(times(4, () => db.get('warm')));
+  const getIn = (kind: 'static' | 'dynamic') =>
+    render.run(kind, () => db.get('a').catch(({ digest }) => digest));
+  expect(await all([getIn('static'), getIn('dynamic')])).toEqual(['DYNAMIC_SERVER_USAGE', null]);
 });
