@@ -40,3 +40,20 @@ export class BatchSupport {
     setRecent(this.byBase, base, { callsMax: 0, retryAtMs: nowMs() + retryAfterMs });
   }
 }
+
+/** How the source of `fetch` reads in browsers, Workers and Bun, in Node, and in Deno. */
+const ownSource = /^function fetch\(\) \{\s*\[native code\]|internal\/deps\/undici|execute 'fetch'/;
+const isOwn = new WeakMap<object, boolean>();
+
+/**
+ * Whether requests go straight to the runtime. A wrapper may treat each call differently, for example by adding
+ * its caller's credentials, or by interrupting its render. A framework can install one at any time.
+ */
+export function isUnwrapped(binding: Binding | null): boolean {
+  if (binding) return Object.prototype.toString.call(binding) === '[object Fetcher]';
+  const own = globalThis.fetch;
+  return (
+    !!own &&
+    isOwn.getOrInsertComputed(own, () => ownSource.test(Function.prototype.toString.call(own)))
+  );
+}

@@ -4,7 +4,7 @@
  */
 import { nowMs, onAbort } from '../util/time.ts';
 import { batchLengthMax, batchOf, encodeCall, isBatchable, readResults } from './batch-format.ts';
-import { BatchSupport } from './batch-support.ts';
+import { BatchSupport, isUnwrapped } from './batch-support.ts';
 import { deadline, within } from './deadline.ts';
 import { refusal } from './failures.ts';
 import type { ApiRequest, Settings } from './request.ts';
@@ -47,37 +47,26 @@ export class Batches {
   /** Limits the requests in flight. */
   private readonly gate: ReturnType<typeof createSemaphore>;
   private readonly support: BatchSupport;
-  private readonly hasPlainFetch: boolean;
   /** The attempts of this tick that may share a request. */
   private readonly waiting = new Map<string, Waiting[]>();
   /** The attempts that have no response yet. */
   private inFlight = 0;
 
   constructor(settings: Settings, gate: ReturnType<typeof createSemaphore>) {
-    const { binding } = settings;
     this.settings = settings;
     this.gate = gate;
-    this.support = new BatchSupport(binding);
-    // Any other binding may treat each call differently, for example by adding its caller's credentials.
-    this.hasPlainFetch = !binding || Object.prototype.toString.call(binding) === '[object Fetcher]';
-  }
-
-  /** Next.js replaces `fetch`, at any time, with one that marks or interrupts the render that calls it. */
-  private get mayShare(): boolean {
-    return (
-      this.hasPlainFetch && !(!this.settings.binding && '__nextPatched' in Object(globalThis.fetch))
-    );
+    this.support = new BatchSupport(settings.binding);
   }
 
   /** Whether the request would now be sent in a batch, if other calls were ready. */
   wouldShare(base: string, request: ApiRequest): boolean {
-    return this.mayShare && this.support.callsMaxAt(base) > 0 && isBatchable(request);
+    return this.support.callsMaxAt(base) > 0 && this.mayShare(request);
   }
 
   /** Sends the attempt, in a batch if it can. */
   send(attempt: Attempt): Promise<Response> {
     const { base, request } = attempt;
-    if (!this.mayShare || !isBatchable(request)) return this.sendAlone(attempt);
+    if (!this.mayShare(request)) return this.sendAlone(attempt);
     const waiting = { attempt, response: Promise.withResolvers<Response>() };
     if (this.support.callsMaxAt(base) > 0) this.enqueue(waiting);
     else {
@@ -85,6 +74,10 @@ export class Batches {
       if (this.inFlight >= probeFromCalls && this.support.mayProbe(base)) void this.probe(attempt);
     }
     return waiting.response.promise;
+  }
+
+  private mayShare(request: ApiRequest): boolean {
+    return isUnwrapped(this.settings.binding) && isBatchable(request);
   }
 
   private enqueue(waiting: Waiting): void {
@@ -132,14 +125,18 @@ export class Batches {
       this.sendAlone(first.attempt).then(first.response.resolve, first.response.reject);
       return;
     }
-    const calls = all.map(({ attempt }) =>
-      encodeCall(this.settings, attempt.path, attempt.request),
-    );
-    const request = batchOf(calls, first.attempt.request.headers?.authorization);
+    const request = this.encode(all);
     if ((request.body as string).length <= batchLengthMax) void this.sendBatch(all, request);
     else
       for (const half of [all.slice(0, all.length >> 1), all.slice(all.length >> 1)])
         this.sendTogether(half);
+  }
+
+  private encode(all: readonly Waiting[]): ApiRequest {
+    const calls = all.map(({ attempt }) =>
+      encodeCall(this.settings, attempt.path, attempt.request),
+    );
+    return batchOf(calls, all[0]?.attempt.request.headers?.authorization);
   }
 
   private sendAlone(attempt: Attempt): Promise<Response> {
@@ -167,8 +164,11 @@ export class Batches {
         attempt.isEcho = index > 0;
         if (open.delete(index) && open.size === 0) controller.abort();
       });
+    const mayWait = this.gate.isFull();
     const exchange = async () => {
-      const response = await send(this.settings, base + request.path, request, signal);
+      // A resend states its age, which grows while it waits for a permit.
+      const sent = mayWait ? this.encode(all) : request;
+      const response = await send(this.settings, base + sent.path, sent, signal);
       // The content type does not decide, because a gateway may change it.
       if (!response.ok) return { response, text: await response.text() };
       await readResults(response, (index, result) => {

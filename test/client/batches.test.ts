@@ -293,7 +293,7 @@ test("calls that time out in the client's queue do not open the circuit", async 
   expect(events).not.toContain('circuit');
 });
 
-test("under Next.js, one render's interruption does not reach the calls of another", async () => {
+test('a wrapper of fetch gets each call in its own context, so one render does not interrupt another', async () => {
   const { fleet, all } = await start();
   const render = new AsyncLocalStorage<'static' | 'dynamic'>();
   const fetch: Serve = async (url, init) => {
@@ -301,7 +301,7 @@ test("under Next.js, one render's interruption does not reach the calls of anoth
       throw Object.assign(new Error('Dynamic server usage'), { digest: 'DYNAMIC_SERVER_USAGE' });
     return fleet.stream(new Request(url, init));
   };
-  vi.stubGlobal('fetch', Object.assign(fetch, { __nextPatched: true }));
+  vi.stubGlobal('fetch', fetch);
   onTestFinished(() => void vi.unstubAllGlobals());
   const db = connect('http://next.test', { token: 'secret' });
   await all(times(4, () => db.get('warm')));
