@@ -1,10 +1,9 @@
 /** The form for a tenant's size, limits and labels. */
 
 import type { JSX } from 'preact';
-import type { Overview } from '../../../src/common/protocol/responses/overview.ts';
 import type { Tenant } from '../../../src/common/protocol/responses/tenant.ts';
 import { draftMap } from '../../core/draft-map.ts';
-import { baseOf, call } from '../../core/service.ts';
+import { adminBase, call } from '../../core/service.ts';
 import { Field, Form } from '../../shared/form.tsx';
 import { count, pluralize, size } from '../../shared/text.ts';
 import { notify } from '../../shared/toasts.tsx';
@@ -29,9 +28,9 @@ const drafts = draftMap<{ readonly base: string; readonly fields: Fields }>();
 
 /** Returns the question to ask if the new quota, or the default for null, may stop the tenant's writes. */
 async function quotaWarning({ name, usage }: Tenant, quota: number | null): Promise<string | null> {
-  // The registry's figure can be a day old, but only an operator may ask the tenant.
-  const overview = await call<Overview>(`${baseOf(name)}/v1/overview`).catch(() => null);
-  const bytes = overview?.storage?.bytes ?? usage?.bytes ?? 0;
+  // The registry's figure can be a day old.
+  const current = await call<Tenant>(`${adminBase}/tenants/${name}?fresh=1`).catch(() => null);
+  const bytes = (current?.usage ?? usage)?.bytes ?? 0;
   if (bytes < (quota ?? mebibyte)) return null;
   const limit = quota === null ? "If that exceeds the deployment's default" : `With ${size(quota)}`;
   return `${name} uses ${size(bytes)}. ${limit}, it will reject writes that add data.`;

@@ -125,6 +125,23 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
     });
   });
 
+  it('lets an operator token lower a quota, and asks it too', async () => {
+    await callApi('PUT', '/admin/tenants/managed', {});
+    for (const key of ['a', 'b']) await fill('managed', { [key]: 'x'.repeat(900_000) });
+    const { token } = await callApi<{ token: string }>('POST', '/admin/tokens', {
+      scope: 'tenants:write',
+    });
+    const use = async (page: Page) => {
+      await page.getByLabel('Quota (MiB)').fill('1');
+      await button(page, 'Save').click();
+      await shows(page, 'it will reject writes that add data');
+      await page.getByLabel('Tenant name').fill('managed');
+      await confirm(page, 'Change quota');
+      await shows(page, 'Saved the settings of managed.');
+    };
+    await open('console/#/tenants/managed', use, token);
+  });
+
   it('confirms settings that are saved again after a lost response', async () => {
     await callApi('PUT', '/admin/tenants/again', { labels: { old: '1' } });
     await open('console/#/tenants/again', async (page) => {
