@@ -130,6 +130,45 @@ describe.skipIf(isBrowserMissing)('the Keys page on a live tenant', () => {
     expect(await keysOf('late')).toEqual({ session: 'existing' });
   });
 
+  it('undoes everything except the old values that have expired since', async () => {
+    const db = await fill('undone', { 'f/plain': 'old' });
+    for (const key of ['session', 'f/code']) await db.put(key, 'old', { ttl: '1h' });
+    await open('console/#/t/undone/keys/', async (page) => {
+      const undoLater = async (text: string) => {
+        await button(page, 'Undo').waitFor();
+        await page.clock.setFixedTime(Date.now() + 7_200_000);
+        await button(page, 'Undo').click();
+        await shows(page, `${text}. Skipped 1 key whose old value has expired.`);
+      };
+      await button(page, 'Copy or import keys…').click();
+      await chooseFile(page, { session: 'imported' });
+      await page.getByLabel('Overwrite existing keys').check();
+      await button(page, 'Preview changes').click();
+      await button(page, 'Write 1 change').click();
+      await undoLater('Nothing was written');
+      await goTo(page, 't/undone/keys/f/');
+      await button(page, 'Delete…').click();
+      await button(page, 'Delete 2 keys').click();
+      await confirm(page, 'Delete 2 keys');
+      await undoLater('Undone in part');
+    });
+    expect(await keysOf('undone')).toEqual({ session: 'imported', 'f/plain': 'old' });
+  });
+
+  it('does not call an import done if only the values are the same', async () => {
+    const db = await fill('alike', { key: 'same' });
+    await open('console/#/t/alike/keys/', async (page) => {
+      await button(page, 'Copy or import keys…').click();
+      await chooseFile(page, [{ key: 'key', value: 'same', metadata: { owner: 'ann' } }]);
+      await page.getByLabel('Overwrite existing keys').check();
+      await button(page, 'Preview changes').click();
+      await button(page, 'Write 1 change').waitFor();
+      await db.put('key', 'same');
+      await button(page, 'Write 1 change').click();
+      await shows(page, 'One of these keys changed in the meantime. Nothing was written.');
+    });
+  });
+
   it('copies a deadline, leaves a lock out, and says so', async () => {
     const db = await fill('copies', { 'a/plain': '1' });
     await db.put('a/code', '2', { ttl: '1h' });

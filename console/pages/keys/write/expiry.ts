@@ -25,9 +25,9 @@ export function replacement(
     name,
     before,
     after: entry.value,
+    expiresAtMs: entry.expiresAtMs,
     attributes: {
       note: [deadlineNote(entry, before), metadataNote].filter(Boolean).join(', '),
-      expiresAtMs: entry.expiresAtMs,
       write: (nowMs) => operationsOf(entry, !before, nowMs),
       undo: (nowMs) => (before ? restoreOf(before, oldMetadata, nowMs) : deletionOf(entry.key)),
     },

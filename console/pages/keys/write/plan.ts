@@ -3,7 +3,7 @@
  * is unchanged since it was read, and each transaction is atomic.
  */
 
-import type { Operation } from '../../../../client/index.ts';
+import type { Operation, QuorateError } from '../../../../client/index.ts';
 import { displayName, nameToBytes } from '../../../core/names.ts';
 import { failureText } from '../../../core/outcome.ts';
 import { currentView } from '../../../core/route.ts';
@@ -13,6 +13,7 @@ import { count, pluralize } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
 import { isSameValue, itemOf } from '../state/wire.ts';
 import { deletionText, largeChangeKeys, writeLabel } from './button-labels.ts';
+import { deadlineOf } from './expiry.ts';
 import { writeLarge } from './large-txn.ts';
 import { read, withCompanions } from './metadata.ts';
 import {
@@ -95,9 +96,7 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
       }
       // Writing a value that has expired since the preview would delete the existing key.
       const nowMs = Date.now();
-      const step = planned.filter(
-        ({ attributes }) => (attributes?.expiresAtMs ?? Infinity) > nowMs,
-      );
+      const step = planned.filter(({ expiresAtMs = Infinity }) => expiresAtMs > nowMs);
       expired += planned.length - step.length;
       if (step.length === 0) continue;
       const revision = await write(tenant, step, nowMs);
@@ -105,30 +104,34 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
       inverses.push(...step.map((mutation) => inverseOf(mutation, revision)));
     }
   } catch (error) {
+    if ((error as QuorateError).code === 'lease-not-found' && inverses.length === 0)
+      return fail('The lease of one of these keys has ended. Nothing was written.');
     return fail(failureText(error, 'The write'));
   }
   const done = typeof plan.done === 'string' ? plan.done : plan.done(inverses.length);
   const isEmpty = inverses.length === 0;
-  const skipped =
-    expired > 0 ? ` Skipped ${pluralize(expired, 'key')} that expired after the preview.` : '';
-  const text = `${isEmpty ? 'Nothing was written' : done}.${skipped}`;
+  const reason = isUndo ? 'whose old value has expired' : 'that expired after the preview';
+  const skipped = expired > 0 ? ` Skipped ${pluralize(expired, 'key')} ${reason}.` : '';
+  const extent = isUndo && expired > 0 ? ' in part' : '';
+  const text = `${isEmpty ? 'Nothing was written' : done + extent}.${skipped}`;
   notify({ text, tenant, undo: isUndo || isEmpty ? undefined : undo });
   return true;
 }
 
-/** Returns whether each key already has the value that the plan gives it, and expires if it should. */
-async function hasWantedValues(tenant: string, mutations: readonly Mutation[]): Promise<boolean> {
+/** Returns whether each key certainly has the value, the lease and the metadata that the plan gives it. */
+async function hasWantedValues(tenant: string, planned: readonly Mutation[]): Promise<boolean> {
+  const isComparable = ({ attributes, companion, metadata = null }: Mutation) =>
+    !attributes && (companion || metadata === null);
+  if (!planned.every(isComparable)) return false;
+  const mutations = planned.flatMap(partsOf);
   const current = await read(
     tenant,
     mutations.map(({ name }) => name),
   );
   return mutations.every((mutation, index) => {
-    const [{ name, after, attributes }, item] = [mutation, current[index]];
+    const [{ name, after }, item] = [mutation, current[index]];
     if (!after || !item) return !after && !item;
-    const hasWantedExpiry = attributes?.expiresAtMs
-      ? item.expiresAt !== undefined
-      : item.lease === leaseAfter(mutation);
-    return hasWantedExpiry && isSameValue(item, itemOf(name, after, 0));
+    return item.lease === leaseAfter(mutation) && isSameValue(item, itemOf(name, after, 0));
   });
 }
 
@@ -199,13 +202,16 @@ function operationOf(mutation: Mutation): Operation {
 }
 
 function inverseOf(mutation: Mutation, revision: number): Mutation {
-  const { name, before, after, attributes, companion } = mutation;
+  const { name, before, after, attributes, companion, move } = mutation;
+  // An edited or moved key still has its lease, so its expiry shows as a conflict.
+  const hasLostLease = before && (attributes || (!after && !move));
   const written = after && { ...itemOf(name, after, revision), lease: leaseAfter(mutation) };
   return {
     name,
     before: written,
     after: before?.bytes ?? null,
     lease: before?.lease ?? null,
+    ...(hasLostLease && { expiresAtMs: deadlineOf(before) }),
     ...(companion && { companion: inverseOf(companion, revision) }),
     ...(attributes && { attributes: { note: '', write: attributes.undo, undo: attributes.write } }),
   };

@@ -25,12 +25,12 @@ export interface Mutation {
   };
   /** The revision of an outdated companion key, which is overwritten as if it did not exist. */
   readonly replaces?: number;
+  /** The deadline of the new value. Once it has passed, the change is skipped. */
+  readonly expiresAtMs?: number | undefined;
   /** Present if the change also sets or removes the key's expiry or metadata. */
   readonly attributes?: {
     /** Describes them in the preview. */
     readonly note: string;
-    /** The new deadline. Once it has passed, the change is skipped. */
-    readonly expiresAtMs?: number | undefined;
     /** Each returns up to two operations, which replace the plain put or delete. */
     readonly write: (nowMs: number) => Operation[];
     readonly undo: (nowMs: number) => Operation[];
