@@ -1,7 +1,7 @@
 /** The frame around every page: the current tenant, the navigation and the connection status. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { caller, fetchCaller } from './core/caller.ts';
+import { caller, fetchCaller, replacements } from './core/caller.ts';
 import { modifierName, useShortcuts } from './core/keyboard.ts';
 import { defaultTenant, hrefOf, navigate, route } from './core/route.ts';
 import { hostTenant, isRetryable, lostSinceMs, needsSignIn, token } from './core/service.ts';
@@ -163,7 +163,7 @@ function TenantPage(props: { readonly tenant: string; readonly page: Page }): JS
   const { tenant, page } = props;
   const { data, fault } = useQuery((signal) => fetchCaller(tenant, signal), [tenant]);
   if (!data && !(fault && isRetryable(fault))) return <Waiting fault={fault} />;
-  return <page.View key={page.name} tenant={tenant} caller={data} />;
+  return <page.View key={`${page.name} ${replacements.value}`} tenant={tenant} caller={data} />;
 }
 
 function Production(): JSX.Element | null {

@@ -140,7 +140,7 @@ export async function call<T>(url: string, options: RequestOptions = {}): Promis
 export async function send<T>(
   url: string,
   options: RequestOptions,
-): Promise<{ data: T; isPending: boolean }> {
+): Promise<{ data: T; isPending: boolean; headers: Headers }> {
   const { method = 'GET', body, signal: abortSignal } = options;
   const headers = new Headers({ accept: 'application/json', ...options.headers });
   const sentToken = token.peek();
@@ -160,7 +160,7 @@ export async function send<T>(
   // The user may have entered another token while the request was in flight.
   if (response.status === 401 && sentToken === token.peek()) needsSignIn.value = true;
   const data = parse(text) ?? null;
-  if (response.ok) return { data: data as T, isPending: response.status === 202 };
+  if (response.ok) return { data: data as T, isPending: response.status === 202, headers: response.headers };
   // `/v3` has a message instead of the detail.
   const problem = (data ?? {}) as { code?: string; detail?: string; message?: string };
   const { code = '' } = problem;

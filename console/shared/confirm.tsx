@@ -7,6 +7,8 @@ import type { V1 } from '../../src/common/protocol/responses/v1.ts';
 import { currentView, route, view } from '../core/route.ts';
 import { baseOf, call, needsSignIn, onSessionEnd } from '../core/service.ts';
 import { useBusy } from './busy.ts';
+import { replacements } from '../core/caller.ts';
+import { isSameTenant } from './same-tenant.ts';
 import { Dialog } from './dialog.tsx';
 
 export interface Confirmation {
@@ -35,6 +37,7 @@ function cancelPending(): void {
 }
 
 view.subscribe(cancelPending);
+replacements.subscribe(cancelPending);
 onSessionEnd(cancelPending);
 
 /**
@@ -51,10 +54,11 @@ export async function confirmAction(
     (requiresName === 'in-production' && tenant !== null && (await mayBeProduction(tenant)));
   if (origin.aborted || needsSignIn.peek()) return false;
   pending.peek()?.resolve(false);
-  return new Promise((resolve) => {
+  const isConfirmed = await new Promise<boolean>((resolve) => {
     const nameToType = confirmation.requiresWord ?? ((isGuarded && tenant) || '');
     pending.value = { ...confirmation, tenant, nameToType, resolve };
   });
+  return isConfirmed && isSameTenant();
 }
 
 /** Whether the tenant is labeled `production`, or that cannot be determined. */

@@ -5,6 +5,7 @@ import { useLayoutEffect, useState } from 'preact/hooks';
 import { failureText } from '../core/outcome.ts';
 import { useBusy } from './busy.ts';
 import './form.css';
+import { isSameTenant } from './same-tenant.ts';
 import { notify } from './toasts.tsx';
 
 /**
@@ -40,7 +41,7 @@ export function Form({
     const texts = [...new FormData(form)].map(([name, value]) => [name, String(value)]);
     setFault('');
     try {
-      await onSubmit(Object.fromEntries(texts), closed.signal);
+      if (await isSameTenant()) await onSubmit(Object.fromEntries(texts), closed.signal);
     } catch (error) {
       if (!closed.signal.aborted) return setFault(failureText(error, 'The request', ''));
       notify({ text: failureText(error, 'The request', `${submitLabel} failed`), isError: true });

@@ -1,6 +1,7 @@
 /** A one-line notification about what has just happened, with an Undo button where possible. */
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
+import { replacements } from '../core/caller.ts';
 import { failureText } from '../core/outcome.ts';
 import { route, view } from '../core/route.ts';
 import { onSessionEnd, recheckTenant } from '../core/service.ts';
@@ -34,6 +35,7 @@ export function notify(toast: Toast | null): void {
 
 // A notification can name a key, and its Undo holds the old values.
 onSessionEnd(() => notify(null));
+replacements.subscribe(() => notify(null));
 
 // An error that names no tenant could be mistaken for one about the next view.
 view.subscribe(() => {

@@ -99,6 +99,40 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
     });
   });
 
+  it("gives the next customer of a name neither the last one's token nor their import", async () => {
+    const passOn = async () => {
+      await callApi('DELETE', '/admin/tenants/passed');
+      await callApi('PUT', '/admin/tenants/passed', {});
+    };
+    await callApi('PUT', '/admin/tenants/passed', {});
+    await open('console/#/t/passed/access/', async (page) => {
+      const refusal = 'Nothing was written, because passed has been restored or replaced';
+      await button(page, /^New token/).click();
+      await passOn();
+      await confirm(page, 'Create');
+      await shows(page, refusal);
+      await page.getByRole('dialog').waitFor({ state: 'detached' });
+      expect(await callApi('GET', '/t/passed/v1/tokens')).toEqual({ tokens: [] });
+
+      await goTo(page, 't/passed/keys/');
+      const preview = async () => {
+        await button(page, 'Import a file').click();
+        const file = { name: 'a.json', mimeType: 'text/plain', buffer: Buffer.from('{"a":"1"}') };
+        await page.getByLabel('JSON, YAML or .env file').setInputFiles(file);
+        await button(page, 'Preview changes').click();
+        await button(page, 'Write 1 change').waitFor();
+      };
+      await preview();
+      await passOn();
+      await button(page, 'Write 1 change').click();
+      await shows(page, refusal);
+      expect(await clientOf('passed').get('a')).toBeNull();
+      await preview();
+      await button(page, 'Write 1 change').click();
+      await shows(page, /^Imported\./);
+    });
+  });
+
   it('keeps unsaved settings and the focus through a suspension, and asks before a quota stops writes', async () => {
     await open('console/#/tenants/', async (page) => {
       await button(page, /^New tenant/).press('Enter');

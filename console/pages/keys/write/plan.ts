@@ -9,6 +9,7 @@ import { failureText } from '../../../core/outcome.ts';
 import { currentView } from '../../../core/route.ts';
 import { clientOf } from '../../../core/service.ts';
 import { confirmAction, mayBeProduction } from '../../../shared/confirm.tsx';
+import { isSameTenant } from '../../../shared/same-tenant.ts';
 import { count, pluralize } from '../../../shared/text.ts';
 import { notify } from '../../../shared/toasts.tsx';
 import { isSameValue, itemOf } from '../state/wire.ts';
@@ -161,7 +162,7 @@ async function confirmWrite(
   const deleted = mutations.filter(({ after }) => after === null);
   const isLarge = mutations.length >= largeChangeKeys && !isUndo;
   const origin = currentView();
-  if (deleted.length === 0 && !(isLarge && (await mayBeProduction(tenant)))) return true;
+  if (deleted.length === 0 && !(isLarge && (await mayBeProduction(tenant)))) return isSameTenant(tenant);
   const detail =
     deleted.length === 0
       ? `This changes ${pluralize(mutations.length, 'key')} in ${tenant}.`
