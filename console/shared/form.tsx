@@ -62,7 +62,8 @@ export function Form({
         </p>
       )}
       <div class="after">
-        <button type="submit" class="is-main" disabled={isBusy}>
+        {/* A disabled button would lose the focus. */}
+        <button type="submit" class="is-main" aria-disabled={isBusy}>
           {submitLabel}
         </button>
         {onCancel && (

@@ -56,8 +56,9 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
       for (const scope of ['admin', 'write'])
         await page.getByLabel('Permissions').selectOption(scope);
       await loseResponses(page, /v1\/tokens/);
-      await confirm(page, 'Create');
+      await button(page, 'Create').press('Enter');
       await shows(page, 'may or may not have succeeded');
+      await focusIsIn(page, 'dialog');
       await confirm(page, 'Cancel');
       await page.getByRole('row', { name: /^narrow .* orders\/…/ }).waitFor();
     });
