@@ -177,7 +177,9 @@ $('sign-out').onclick = async () => {
   if (localStorage.getItem('new-key') && !confirm(question)) return;
   say('Signing out…');
   const response = await send('POST', '/my/signout');
-  if (response?.ok || response?.status === 401) leave(id, 'You are signed out.');
+  if (response?.status === 202)
+    leave(id, 'This browser is signed out. A copy of its session may work for up to 24 hours.');
+  else if (response?.ok || response?.status === 401) leave(id, 'You are signed out.');
   else say('You may still be signed in, because the service did not confirm it. Try again.');
 };
 

@@ -140,11 +140,11 @@ app.post('/signin', async (c) => {
 /** A copy of the cookie stays valid until it expires, so the tenant remembers the sign-out until then. */
 app.post('/my/signout', async (c) => {
   const key = `signed-out/${c.var.jwtPayload.jti}`;
-  await openTenant(c.env, customer(c))
+  const isRecorded = await openTenant(c.env, customer(c))
     .put(key, '', { ttl: `${sessionSeconds}s` })
-    .catch(ignoreClosedTenant);
+    .then(() => true, ignoreClosedTenant);
   deleteCookie(c, 'session');
-  return c.body(null, 204);
+  return c.body(null, isRecorded ? 204 : 202);
 });
 
 /** The first outcome of a payment is stored under its ID, and every later attempt gets the same one. */

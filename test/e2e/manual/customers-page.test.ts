@@ -234,6 +234,14 @@ describe.skipIf(isBrowserMissing)('the page of examples/customers', () => {
       expect(await statuses()).toEqual([401, 401]);
     }));
 
+  it('says so if a suspended account could not end the session', () =>
+    withCustomer(async (page) => {
+      await operate('PATCH', `admin/tenants/${await customerOf(page)}`, { state: 'suspended' });
+      await click(page, 'Sign out');
+      await shows(page, 'A copy of its session may work for up to 24 hours.');
+      expect(await page.context().cookies()).toEqual([]);
+    }));
+
   it('reports a deletion whose response was lost', () =>
     withCustomer(async (page) => {
       const { name, value } = await cookieOf(page);
