@@ -160,7 +160,8 @@ export async function send<T>(
   // The user may have entered another token while the request was in flight.
   if (response.status === 401 && sentToken === token.peek()) needsSignIn.value = true;
   const data = parse(text) ?? null;
-  if (response.ok) return { data: data as T, isPending: response.status === 202, headers: response.headers };
+  if (response.ok)
+    return { data: data as T, isPending: response.status === 202, headers: response.headers };
   // `/v3` has a message instead of the detail.
   const problem = (data ?? {}) as { code?: string; detail?: string; message?: string };
   const { code = '' } = problem;

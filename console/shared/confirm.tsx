@@ -4,12 +4,12 @@ import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { V1 } from '../../src/common/protocol/responses/v1.ts';
+import { replacements } from '../core/caller.ts';
 import { currentView, route, view } from '../core/route.ts';
 import { baseOf, call, needsSignIn, onSessionEnd } from '../core/service.ts';
 import { useBusy } from './busy.ts';
-import { replacements } from '../core/caller.ts';
-import { isSameTenant } from './same-tenant.ts';
 import { Dialog } from './dialog.tsx';
+import { isSameTenant } from './same-tenant.ts';
 
 export interface Confirmation {
   /** The title and the button: "Delete 120 keys". */

@@ -115,7 +115,10 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
       await page.getByRole('dialog').waitFor({ state: 'detached' });
       expect(await callApi('GET', '/t/passed/v1/tokens')).toEqual({ tokens: [] });
 
+      // The watch would close the preview, unless it is reconnecting.
+      await page.routeWebSocket(/watch/, () => {});
       await goTo(page, 't/passed/keys/');
+      await page.reload();
       const preview = async () => {
         await button(page, 'Import a file').click();
         const file = { name: 'a.json', mimeType: 'text/plain', buffer: Buffer.from('{"a":"1"}') };

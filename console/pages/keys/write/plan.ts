@@ -109,14 +109,17 @@ export async function executePlan(tenant: string, plan: Plan): Promise<boolean> 
       return fail('The lease of one of these keys has ended. Nothing was written.');
     return fail(failureText(error, 'The write'));
   }
-  const done = typeof plan.done === 'string' ? plan.done : plan.done(inverses.length);
-  const isEmpty = inverses.length === 0;
+  const text = successText(plan, inverses.length, expired);
+  notify({ text, tenant, undo: isUndo || inverses.length === 0 ? undefined : undo });
+  return true;
+}
+
+function successText({ done, isUndo }: Plan, written: number, expired: number): string {
+  const summary = typeof done === 'string' ? done : done(written);
+  const extent = isUndo && expired > 0 ? ' in part' : '';
   const reason = isUndo ? 'whose old value has expired' : 'that expired after the preview';
   const skipped = expired > 0 ? ` Skipped ${pluralize(expired, 'key')} ${reason}.` : '';
-  const extent = isUndo && expired > 0 ? ' in part' : '';
-  const text = `${isEmpty ? 'Nothing was written' : done + extent}.${skipped}`;
-  notify({ text, tenant, undo: isUndo || isEmpty ? undefined : undo });
-  return true;
+  return `${written === 0 ? 'Nothing was written' : summary + extent}.${skipped}`;
 }
 
 /** Returns whether each key certainly has the value, the lease and the metadata that the plan gives it. */
@@ -162,7 +165,8 @@ async function confirmWrite(
   const deleted = mutations.filter(({ after }) => after === null);
   const isLarge = mutations.length >= largeChangeKeys && !isUndo;
   const origin = currentView();
-  if (deleted.length === 0 && !(isLarge && (await mayBeProduction(tenant)))) return isSameTenant(tenant);
+  if (deleted.length === 0 && !(isLarge && (await mayBeProduction(tenant))))
+    return isSameTenant(tenant);
   const detail =
     deleted.length === 0
       ? `This changes ${pluralize(mutations.length, 'key')} in ${tenant}.`
