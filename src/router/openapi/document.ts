@@ -174,7 +174,7 @@ function parametersOf(rows: readonly [Route, ...Route[]], example: OperationDoc)
     const [, plus, name] = /\{(\+?)(\w+)\}/.exec(path) ?? [];
     const description = plus
       ? 'May contain slashes. Encode them as `%2F` if a proxy normalizes paths'
-      : '';
+      : (parameterTexts[`${areaOf(path)}.{${name}}`] ?? '');
     if (name !== undefined)
       found.set('path', {
         name,

@@ -22,6 +22,11 @@ export const groups: readonly { readonly name: string; readonly tags: readonly s
 
 /** Keyed like `fieldTexts`. A text without an area must be true of every route that has the parameter. */
 export const parameterTexts: Readonly<Record<string, string>> = {
+  'drills.{name}': "The name of the drill's tenant",
+  'leases.{id}': 'The ID of the lease, in decimal',
+  'tenants.{name}': 'The name of the tenant',
+  'token-keys.{id}': 'The ID of the signing key',
+  'tokens.{id}': 'The ID of the token',
   accept:
     'The media type of the response. If a generated client omits this header, set it yourself',
   at: 'Read the keys as of this time, such as `2026-12-21T10:00Z`, or this revision',
