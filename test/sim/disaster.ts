@@ -1,6 +1,6 @@
 /** Deployments in virtual time that share a bucket, so that one can be lost and another restored from it. */
 
-import { configOf } from '../../src/common/settings/config.ts';
+import { type Config, configOf } from '../../src/common/settings/config.ts';
 import { scheduleBackups } from '../../src/control/backups/round.ts';
 import type { RouterEnv } from '../../src/router/env.ts';
 import type { Cluster, Instance } from './cluster.ts';
@@ -62,6 +62,11 @@ export class Bucket {
   }
 }
 
+/** Each simulated message needs the schedule, which a test may change, and parsing the settings is slow. */
+const configs = new Map<unknown, Config>();
+const configWith = (BACKUP_EVERY: unknown) =>
+  configs.getOrInsertComputed(BACKUP_EVERY, () => configOf({ BACKUP_EVERY }));
+
 export class Deployment extends Fleet {
   readonly bucket: Bucket;
   /** The latency of the bucket's responses. */
@@ -80,7 +85,7 @@ export class Deployment extends Fleet {
 
   override group(tenant: string): Cluster {
     const group = super.group(tenant);
-    const { backupEveryMs } = configOf({ BACKUP_EVERY: this.vars.BACKUP_EVERY });
+    const { backupEveryMs } = configWith(this.vars.BACKUP_EVERY);
     if (group.settings.backupEveryMs !== backupEveryMs)
       group.settings = { ...group.settings, backupEveryMs };
     return group;

@@ -1,7 +1,7 @@
 /** The defaults of `openTenant` (src/embed/open-tenant.ts). test/client has the client's own tests. */
 import { env } from 'cloudflare:workers';
 import * as v from 'valibot';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { connectAdmin } from '../../../client/entries/admin.ts';
 import { Conflict, connect } from '../../../client/index.ts';
 import { openStore, openTenant, type TenantOptions } from '../../../src/worker.ts';
@@ -161,10 +161,13 @@ describe('a burst of calls', { timeout: 120_000 }, () => {
   it('is refused before the timers run out, if each call has a tick of its own', async () => {
     const db = connect(stub, { timeout: '100s' });
     const puts: Promise<string>[] = [];
+    // On Cloudflare, the clock stands still until the next I/O. Here, a slow loop would look like an ended request.
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
     for (let n = 0; n < 10_000; n++) {
       puts.push(outcomeOf(db.put('key', n)));
       for (let hop = 0; hop < 5; hop++) await undefined;
     }
+    clock.mockRestore();
     expect(countsOf(await Promise.all(puts))).toEqual({ done: 9_064, 'queue-full': 936 });
   });
 });
