@@ -126,6 +126,11 @@ describe('a burst of calls', { timeout: 120_000 }, () => {
     Object.fromEntries(
       [...Map.groupBy(outcomes, String)].map(([outcome, { length }]) => [outcome, length]),
     );
+  /** Cloudflare's clock stands still until the next I/O. Without that, a slow loop would look like an ended request. */
+  function stopClock() {
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+    setTimeout(() => clock.mockRestore(), 0);
+  }
   /** Responds without a member, because these tests are about the client's timers. */
   const stub = {
     async fetch() {
@@ -137,6 +142,7 @@ describe('a burst of calls', { timeout: 120_000 }, () => {
   it('succeeds up to the length of the queue, and the other calls are refused', async () => {
     const db = openTenant(env, 'open-burst', { create: true, timeout: '100s' });
     await db.get('awake');
+    stopClock();
     const puts = Array.from({ length: 10_100 }, (_, n) => outcomeOf(db.put(`key/${n}`, n)));
     expect(countsOf(await Promise.all(puts))).toEqual({ done: 10_064, 'queue-full': 36 });
     expect((await db.list({ prefix: 'key/' }, { keysOnly: true })).items).toHaveLength(10_064);
@@ -145,6 +151,7 @@ describe('a burst of calls', { timeout: 120_000 }, () => {
   it('has the same limit if each put has a schema', async () => {
     const db = connect(stub, { timeout: '100s' });
     const schema = v.number();
+    stopClock();
     const puts = Array.from({ length: 10_100 }, (_, n) => outcomeOf(db.put('key', n, { schema })));
     expect(countsOf(await Promise.all(puts))).toEqual({ done: 10_064, 'queue-full': 36 });
   });
@@ -161,13 +168,11 @@ describe('a burst of calls', { timeout: 120_000 }, () => {
   it('is refused before the timers run out, if each call has a tick of its own', async () => {
     const db = connect(stub, { timeout: '100s' });
     const puts: Promise<string>[] = [];
-    // On Cloudflare, the clock stands still until the next I/O. Here, a slow loop would look like an ended request.
-    const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+    stopClock();
     for (let n = 0; n < 10_000; n++) {
       puts.push(outcomeOf(db.put('key', n)));
       for (let hop = 0; hop < 5; hop++) await undefined;
     }
-    clock.mockRestore();
     expect(countsOf(await Promise.all(puts))).toEqual({ done: 9_064, 'queue-full': 936 });
   });
 });
