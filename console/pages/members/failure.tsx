@@ -18,6 +18,8 @@ interface TryFailureProps {
 export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.Element {
   const [outcome, setOutcome] = useState('');
   const [isBusy, run] = useBusy();
+  const mayTakeAway = (health: string) =>
+    votesOf(status).spare >= 0 && !/^(ready|unborn|unreachable)$/.test(health);
   const takeAway = (place: number) =>
     call(`${root}/dev/away/${tenant}/${place}`, { method: 'PUT' }).catch((error) =>
       notifyWriteError(error, `take member ${place} away`),
@@ -34,14 +36,13 @@ export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.E
         creates a new key, which expires after a minute.
       </p>
       <div class="after is-last">
+        {/* A disabled button would lose the focus. */}
         {status.members.map(({ place, health }) => (
           <button
             key={place}
             type="button"
-            disabled={
-              isBusy || votesOf(status).spare < 0 || /^(ready|unborn|unreachable)$/.test(health)
-            }
-            onClick={() => run(() => takeAway(place).then(onChange))}
+            aria-disabled={isBusy || !mayTakeAway(health)}
+            onClick={() => mayTakeAway(health) && run(() => takeAway(place).then(onChange))}
           >
             Take member {place} away
           </button>
@@ -49,7 +50,7 @@ export function TryFailure({ tenant, status, onChange }: TryFailureProps): JSX.E
         <button
           type="button"
           class="is-main"
-          disabled={isBusy}
+          aria-disabled={isBusy}
           onClick={() => run(() => write().then(onChange))}
         >
           Try a write

@@ -17,6 +17,7 @@ import {
   send,
 } from '../../core/service.ts';
 import { tenantState } from '../../live/tenant-state.ts';
+import { useBusy } from '../../shared/busy.ts';
 import { confirmAction } from '../../shared/confirm.tsx';
 import { Dialog } from '../../shared/dialog.tsx';
 import { focusOnMount } from '../../shared/focus.ts';
@@ -42,7 +43,7 @@ interface FreeSpaceProps {
 function FreeSpace(props: FreeSpaceProps): JSX.Element {
   const { tenant, id, limitBytes, mayRaise, mayCompact, onChanged } = props;
   const [isRaising, setRaising] = useState(false);
-  const [isCompacting, setCompacting] = useState(false);
+  const [isCompacting, run] = useBusy();
   const limitMiB = Math.floor(limitBytes / mebibyte);
   const raise: Submit = async ({ quota }, closed) => {
     const bytes = Number(quota) * mebibyte;
@@ -54,11 +55,9 @@ function FreeSpace(props: FreeSpaceProps): JSX.Element {
     onChanged();
   };
   const compact = async () => {
-    setCompacting(true);
     await compactHistory(tenant, id).catch((error) =>
       notifyError(error, `Could not compact ${tenant}`),
     );
-    setCompacting(false);
     onChanged();
   };
   return (
@@ -70,7 +69,7 @@ function FreeSpace(props: FreeSpaceProps): JSX.Element {
           </button>
         )}
         {mayCompact && (
-          <button type="button" disabled={isCompacting} onClick={() => void compact()}>
+          <button type="button" aria-disabled={isCompacting} onClick={() => run(compact)}>
             Compact history…
           </button>
         )}

@@ -192,6 +192,7 @@ it.skipIf(isBrowserMissing)(
       await click(`Take member ${first} away`);
       await click('Try a write');
       await shows(/The write of trial-writes\/\w+ succeeded/);
+      await page.locator('button:focus', { hasText: 'Try a write' }).waitFor();
       await shows(/became the leader/);
       await click(`Take member ${(await statusOf('theater')).leader} away`);
       await click('Try a write');
