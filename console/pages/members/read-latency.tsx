@@ -21,7 +21,7 @@ interface ReadLatencyProps {
 
 export function ReadLatency({ tenant, range }: ReadLatencyProps): JSX.Element | null {
   const url = `${baseOf(tenant)}/v1/kv?${keyScopeOf(range).query}&limit=1&keys_only=1`;
-  const { data: legs, refetch } = useQuery((signal) => measure(url, signal), [url]);
+  const { data: legs, fault, refetch } = useQuery((signal) => measure(url, signal), [url]);
   if (!legs?.length) return null;
   const all = legs.reduce((sum, { ms }) => sum + ms, 0);
   const before = (index: number) => legs.slice(0, index).reduce((sum, { ms }) => sum + ms, 0);
@@ -35,6 +35,11 @@ export function ReadLatency({ tenant, range }: ReadLatencyProps): JSX.Element | 
           Measure again
         </button>
       </p>
+      {fault && (
+        <p class="fault" role="alert">
+          The last measurement failed, so these numbers are from an earlier one.
+        </p>
+      )}
       {legs.map(({ name, ms }, index) => (
         <div class="members-leg" key={name}>
           <span>{name}</span>
@@ -57,8 +62,7 @@ async function measure(url: string, signal: AbortSignal): Promise<Leg[]> {
     const sentMs = performance.now();
     const response = await fetch(url, { headers, signal });
     await response.arrayBuffer();
-    // The read fails if the tenant is suspended, for example.
-    if (!response.ok) return [];
+    if (!response.ok) throw new Error(`The read returned ${response.status}.`);
     const allMs = performance.now() - sentMs;
     reads.push({ allMs, timing: response.headers.get('server-timing') ?? '' });
   }
