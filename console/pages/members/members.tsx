@@ -12,6 +12,7 @@ import { Curl } from '../../shared/example.tsx';
 import { Stale, Waiting } from '../../shared/query.tsx';
 import { MoveCommand } from '../../shared/region-risk.tsx';
 import { regionName } from '../../shared/regions.ts';
+import { isSameTenant } from '../../shared/same-tenant.ts';
 import { Table } from '../../shared/table.tsx';
 import { clockTime, count, pluralize, size } from '../../shared/text.ts';
 import { notify, notifyError, notifyWriteError } from '../../shared/toasts.tsx';
@@ -72,6 +73,7 @@ export function Members({ tenant, caller }: PageProps): JSX.Element {
   const Editor = dialog === 'regions' ? ChangeRegions : ChangeReplicas;
   const [range] = caller?.read ?? [];
   const transferLeadership = async (to: number) => {
+    if (!(await isSameTenant(tenant))) return;
     try {
       await call(`${baseOf(tenant)}/v1/leader`, { method: 'POST', body: { to } });
       const undo = leader === null ? undefined : () => void transferLeadership(leader);

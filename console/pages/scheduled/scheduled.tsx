@@ -17,6 +17,7 @@ import { Choice } from '../../shared/choice.tsx';
 import { ConfirmButton } from '../../shared/confirm.tsx';
 import { PageLinks } from '../../shared/page-links.tsx';
 import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
+import { isSameTenant } from '../../shared/same-tenant.ts';
 import { Table } from '../../shared/table.tsx';
 import { formatDuration, formatTimestamp, pluralize } from '../../shared/text.ts';
 import { notify, notifyWriteError } from '../../shared/toasts.tsx';
@@ -210,6 +211,9 @@ function Row({ item, change }: { item: Call; change: Change }): JSX.Element {
   const [isBusy, run] = useBusy();
   const name = `${item.function} ${displayName(item.id)}`;
   const mayRetry = state === 'failed' || (state !== 'running' && attempts > 0);
+  const retry = async () => {
+    if (await isSameTenant()) await change('retry', item);
+  };
   return (
     <tr>
       <td>
@@ -229,7 +233,7 @@ function Row({ item, change }: { item: Call; change: Change }): JSX.Element {
       </td>
       <td>
         {mayRetry && (
-          <button type="button" aria-busy={isBusy} onClick={() => run(() => change('retry', item))}>
+          <button type="button" aria-busy={isBusy} onClick={() => run(retry)}>
             Retry
           </button>
         )}

@@ -367,4 +367,32 @@ describe.skipIf(isBrowserMissing)('the console', () => {
     });
     expect(await callApi('GET', '/admin/tenants/reused')).toMatchObject({ state: 'active' });
   });
+
+  it('keeps the focus and the tenant on the Members page, and admits a failed measurement', async () => {
+    await callApi('PUT', '/admin/tenants/moved', { size: 3 });
+    await open('t/moved/members/', async (page) => {
+      await button(page, 'Measure again').waitFor();
+      await page.route(/keys_only/, (route) => route.abort());
+      await button(page, 'Measure again').press('Enter');
+      await page.getByText('The last measurement failed').waitFor();
+
+      await button(page, 'Change replicas…').press('Enter');
+      const localReads = page.getByLabel('Local reads (experimental)');
+      await localReads.press('Space');
+      await localReads.press('Enter');
+      await button(page, 'Turn on local reads').press('Escape');
+      await localReads.and(page.locator(':focus')).waitFor();
+      await page.keyboard.press('Escape');
+
+      for (const [action, refusal] of [
+        ['Download a snapshot', 'Nothing was downloaded'],
+        ['Transfer leadership', 'Nothing was written'],
+      ] as const) {
+        await button(page, action).first().waitFor();
+        await callApi('POST', '/admin/tenants/moved/replace', {});
+        await button(page, action).first().press('Enter');
+        await page.getByText(`${refusal}, because moved has been restored or replaced`).waitFor();
+      }
+    });
+  });
 });

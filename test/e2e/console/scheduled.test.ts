@@ -98,6 +98,18 @@ describe.skipIf(isBrowserMissing)('the page of scheduled calls', () => {
     expect(await scheduled.get('send', 'digest')).not.toBeNull();
   });
 
+  it('does not retry a call of the next tenant of the same name', async () => {
+    await site.callApi('POST', '/t/again/v1/restore', backup);
+    await site.open('console/#/t/again/scheduled/', async (page) => {
+      await button(page, 'Retry').waitFor();
+      await site.callApi('POST', '/t/again/v1/restore?replace=1', backup);
+      await button(page, 'Retry').press('Enter');
+      await page.getByText('again has been restored or replaced').waitFor();
+    });
+    const { scheduled } = site.clientOf('again');
+    expect(await scheduled.get('send', 'order-7')).toMatchObject({ state: 'failed' });
+  });
+
   it('offers only what the token allows', async () => {
     await site.callApi('POST', '/t/other/v1/restore', backup);
     const tokenOf = async (scope: string) =>

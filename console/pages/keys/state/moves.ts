@@ -5,6 +5,7 @@ import { nameToBytes } from '../../../core/names.ts';
 import { currentView } from '../../../core/route.ts';
 import { baseOf, call } from '../../../core/service.ts';
 import { confirmAction } from '../../../shared/confirm.tsx';
+import { isSameTenant } from '../../../shared/same-tenant.ts';
 import { percentEncode } from './wire.ts';
 
 export async function moveWarnings(tenant: string, path: string, at?: number): Promise<string[]> {
@@ -13,11 +14,11 @@ export async function moveWarnings(tenant: string, path: string, at?: number): P
   return moves.map(({ detail }) => detail);
 }
 
-/** Returns true if a download will have all keys, or if the user accepts that it won't. */
+/** Returns true if the tenant is still the one shown, and the download will have all keys or the user accepts that it won't. */
 export async function mayDownload(tenant: string, path = '', at?: number): Promise<boolean> {
   const origin = currentView();
   const [move] = await moveWarnings(tenant, path, at);
-  if (move === undefined) return true;
+  if (move === undefined) return isSameTenant(tenant, 'Nothing was downloaded');
   return confirmAction(
     {
       action: 'Download an incomplete file',
