@@ -27,8 +27,9 @@ interface Accounts {
   readonly isEnabled: boolean;
   readonly users: readonly User[];
   readonly roles: readonly Role[];
-  /** The number of users that are not listed. */
-  readonly others: number;
+  /** The numbers of users and of roles that are not listed. */
+  readonly otherUsers: number;
+  readonly otherRoles: number;
 }
 
 /** Each user and each role needs a separate request. */
@@ -42,23 +43,35 @@ export async function fetchAccounts(tenant: string, signal: AbortSignal): Promis
     request<{ roles?: string[] }>('role/list'),
   ]);
   const [shownUsers, shownRoles] = await Promise.all([
-    Promise.all(
-      users.slice(0, shownMax).map(async (name) => {
-        const { roles = [] } = await request<{ roles?: string[] }>('user/get', { name });
-        return { name, roles };
-      }),
-    ),
-    Promise.all(
-      roles.slice(0, shownMax).map(async (role) => {
-        // etcd reports a permission without a key for `root`, which cannot be revoked.
-        if (role === 'root') return { name: role, permissions: [] };
-        const { perm = [] } = await request<{ perm?: Permission[] }>('role/get', { role });
-        return { name: role, permissions: perm };
-      }),
-    ),
+    fetchEach(users, async (name) => {
+      const { roles = [] } = await request<{ roles?: string[] }>('user/get', { name });
+      return { name, roles };
+    }),
+    fetchEach(roles, async (role) => {
+      // etcd reports a permission without a key for `root`, which cannot be revoked.
+      if (role === 'root') return { name: role, permissions: [] };
+      const { perm = [] } = await request<{ perm?: Permission[] }>('role/get', { role });
+      return { name: role, permissions: perm };
+    }),
   ]);
-  const others = users.length - shownUsers.length;
-  return { isEnabled, users: shownUsers, roles: shownRoles, others };
+  return {
+    isEnabled,
+    users: shownUsers,
+    roles: shownRoles,
+    otherUsers: users.slice(shownMax).length,
+    otherRoles: roles.slice(shownMax).length,
+  };
+}
+
+/** Leaves out a user or a role that has been deleted since it was listed. */
+async function fetchEach<T>(names: string[], fetchOne: (name: string) => Promise<T>): Promise<T[]> {
+  const found = names.slice(0, shownMax).map((name) =>
+    fetchOne(name).catch((error: RequestError) => {
+      if (/^(user|role) name not found$/.test(error.message)) return null;
+      throw error;
+    }),
+  );
+  return (await Promise.all(found)).filter((item) => item !== null);
 }
 
 /** Calls an auth route such as "user/add", and converts its etcd-style error. */

@@ -1,5 +1,6 @@
 /** The forms that create a user or a role, change a password, or add a permission. */
 import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
 import { Dialog } from '../../shared/dialog.tsx';
 import { focusOnMount } from '../../shared/focus.ts';
 import { Field, Form, type Submit } from '../../shared/form.tsx';
@@ -14,13 +15,14 @@ export type UserFormTarget =
 interface UserFormProps {
   readonly tenant: string;
   readonly target: UserFormTarget;
-  readonly onDone: () => void;
+  /** Also called after a failure, because a request may have taken effect. */
+  readonly onChanged: () => void;
   readonly onClose: () => void;
 }
 
-export function UserForm({ tenant, target, onDone, onClose }: UserFormProps): JSX.Element {
+export function UserForm({ tenant, target, onChanged, onClose }: UserFormProps): JSX.Element {
   const { kind } = target;
-  const existingName = 'name' in target ? target.name : undefined;
+  const [existingName, setExistingName] = useState('name' in target ? target.name : undefined);
   const submit: Submit = async (fields, closed) => {
     const { name = existingName ?? '', password, permType, prefix = '' } = fields;
     const change = (path: string, body: object) => callAuth(tenant, path, body);
@@ -28,10 +30,11 @@ export function UserForm({ tenant, target, onDone, onClose }: UserFormProps): JS
     else if (kind === 'password') await change('user/changepw', { name, password });
     else {
       if (existingName === undefined) await change('role/add', { name });
-      await change('role/grant', { name, perm: { permType, ...prefixRange(prefix.trim()) } });
+      const perm = { permType, ...prefixRange(prefix.trim()) };
+      // The role exists now, so another attempt must only add the permission.
+      await change('role/grant', { name, perm }).finally(() => setExistingName(name));
     }
     if (!closed.aborted) onClose();
-    onDone();
   };
   const titles = {
     user: 'New user',
@@ -44,7 +47,7 @@ export function UserForm({ tenant, target, onDone, onClose }: UserFormProps): JS
         submitLabel={
           kind === 'password' ? 'Change password' : existingName === undefined ? 'Create' : 'Add'
         }
-        onSubmit={submit}
+        onSubmit={(fields, closed) => submit(fields, closed).finally(onChanged)}
         onCancel={onClose}
       >
         {existingName === undefined && (

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { ConfirmButton, confirmAction } from '../../shared/confirm.tsx';
-import { useQuery, Waiting } from '../../shared/query.tsx';
+import { Stale, useQuery, Waiting } from '../../shared/query.tsx';
 import { Table } from '../../shared/table.tsx';
 import { pluralize } from '../../shared/text.ts';
 import { notifyWriteError } from '../../shared/toasts.tsx';
@@ -16,15 +16,16 @@ import {
 } from './accounts.ts';
 import { UserForm, type UserFormTarget } from './user-forms.tsx';
 
+/** `action` is a verb phrase for the error message. */
+type Change = (action: string, path: string, body: object) => Promise<void>;
+
 export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
   const { data, fault, refetch } = useQuery((signal) => fetchAccounts(tenant, signal), [tenant]);
   const [formTarget, setFormTarget] = useState<UserFormTarget | null>(null);
   if (!data) return <Waiting fault={fault} />;
-  const { isEnabled, users, roles, others } = data;
-  const change = async (path: string, body: object) => {
-    await callAuth(tenant, path, body).catch((error) =>
-      notifyWriteError(error, 'change the users and roles'),
-    );
+  const { isEnabled, users, roles, otherUsers, otherRoles } = data;
+  const change: Change = async (action, path, body) => {
+    await callAuth(tenant, path, body).catch((error) => notifyWriteError(error, action));
     refetch();
   };
   return (
@@ -34,6 +35,7 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
           ? 'etcd authentication is enabled. Each user has the permissions of their roles.'
           : 'etcd authentication is disabled, so these users and roles have no effect. To enable it, run etcdctl auth enable.'}
       </p>
+      <Stale fault={fault} />
       <div class="after">
         <button type="button" onClick={() => setFormTarget({ kind: 'user' })}>
           New user
@@ -55,7 +57,7 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
           ))}
         </Table>
       )}
-      {others > 0 && <p class="hint">{pluralize(others, 'more user')} not shown.</p>}
+      {otherUsers > 0 && <p class="hint">{pluralize(otherUsers, 'more user')} not shown.</p>}
       {roles.length > 0 && (
         <Table name="roles" headings={['Role', 'Permissions', '']}>
           {roles.map((role) => (
@@ -63,12 +65,13 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
           ))}
         </Table>
       )}
+      {otherRoles > 0 && <p class="hint">{pluralize(otherRoles, 'more role')} not shown.</p>}
       {formTarget && (
         <UserForm
           tenant={tenant}
           target={formTarget}
           onClose={() => setFormTarget(null)}
-          onDone={refetch}
+          onChanged={refetch}
         />
       )}
     </>
@@ -76,7 +79,7 @@ export function Users({ tenant }: { readonly tenant: string }): JSX.Element {
 }
 
 interface RowProps {
-  readonly change: (path: string, body: object) => Promise<void>;
+  readonly change: Change;
   readonly setFormTarget: (formTarget: UserFormTarget) => void;
 }
 
@@ -95,7 +98,7 @@ function UserRow({
     select.value = '';
     const action = `Grant role ${role} to ${name}`;
     if (await confirmAction({ action, detail: 'The change takes effect immediately.' }))
-      await change('user/grant', { user: name, role });
+      await change(`grant role ${role} to ${name}`, 'user/grant', { user: name, role });
   };
   return (
     <tr>
@@ -108,7 +111,9 @@ function UserRow({
             key={role}
             text={role}
             revokeLabel={`Revoke role ${role} from ${name}`}
-            onRevoke={() => void change('user/revoke', { name, role })}
+            onRevoke={() =>
+              void change(`revoke role ${role} from ${name}`, 'user/revoke', { name, role })
+            }
           />
         ))}
         {others.length > 0 && (
@@ -135,7 +140,7 @@ function UserRow({
           label="Delete"
           action="Delete user"
           detail={`${name} will no longer be able to sign in. This cannot be undone.`}
-          onConfirm={() => change('user/delete', { name })}
+          onConfirm={() => change(`delete user ${name}`, 'user/delete', { name })}
         />
       </td>
     </tr>
@@ -162,7 +167,7 @@ function RoleRow({
             text={`${permissionLabel(permission)} ${displayPermissionRange(permission)}`}
             revokeLabel={`Revoke access to ${displayPermissionRange(permission)} from ${name}`}
             onRevoke={() =>
-              void change('role/revoke', {
+              void change(`revoke a permission from ${name}`, 'role/revoke', {
                 role: name,
                 key: permission.key,
                 range_end: permission.range_end ?? '',
@@ -181,7 +186,7 @@ function RoleRow({
           label="Delete"
           action="Delete role"
           detail={`Users with the role ${name} will lose its permissions. This cannot be undone.`}
-          onConfirm={() => change('role/delete', { role: name })}
+          onConfirm={() => change(`delete role ${name}`, 'role/delete', { role: name })}
         />
       </td>
     </tr>

@@ -1,6 +1,6 @@
 // @module-tag long
 /** Pages act on the tenant, the token and the settings that they have shown. */
-import type { Page } from 'playwright-core';
+import type { Page, Route } from 'playwright-core';
 import { describe, expect, it } from 'vitest';
 import { checkPage, isBrowserMissing } from '../../support/browser.ts';
 import {
@@ -191,6 +191,48 @@ describe.skipIf(isBrowserMissing)('a page that is out of date', () => {
       await page.unrouteAll();
       await button(page, 'Save').click();
       await shows(page, 'Saved the settings of again.');
+    });
+  });
+
+  it('lists users and roles after a lost response, and finishes a new role', async () => {
+    await callApi('PUT', '/admin/tenants/staff', {});
+    await open('console/#/t/staff/access/users', async (page) => {
+      await loseResponses(page, /user\/(add|delete)|role\/grant/);
+      await button(page, 'New user').press('Enter');
+      await page.getByLabel('Name').fill('ann');
+      await page.getByLabel('Password').fill('secret');
+      await page.keyboard.press('Enter');
+      await shows(page, 'may or may not have succeeded');
+      await page.keyboard.press('Escape');
+      await button(page, 'Delete').press('Enter');
+      await confirm(page, 'Delete user');
+      await shows(page, 'The request to delete user ann may or may not have succeeded');
+
+      await button(page, 'New role').press('Enter');
+      await page.getByLabel('Name').fill('editor');
+      await page.keyboard.press('Enter');
+      await shows(page, 'Add a permission to editor');
+      await focusIsIn(page, 'dialog');
+      await page.unrouteAll();
+      await confirm(page, 'Add');
+      await page.getByRole('dialog').waitFor({ state: 'detached' });
+      await shows(page, 'read all keys');
+    });
+  });
+
+  it('skips a user that is deleted while the list loads, and admits an incomplete or outdated list', async () => {
+    await callApi('POST', '/t/churn/v3/auth/user/add', { name: 'ann', password: 'secret' });
+    await open('console/#/t/churn/access/', async (page) => {
+      const listed = (json: object) => (route: Route) => route.fulfill({ json });
+      await page.route(/user\/list/, listed({ users: ['ann', 'gone'] }));
+      await page.route(/role\/list/, listed({ roles: ['gone', ...Array(100).fill('root')] }));
+      await button(page, 'Users and roles').click();
+      await shows(page, '1 more role not shown');
+      expect(await page.getByText('gone').count()).toBe(0);
+      await page.route(/user\/list/, (route) => route.fulfill({ status: 429, json: {} }));
+      await button(page, 'Delete').first().click();
+      await confirm(page, 'Delete user');
+      await shows(page, 'This page may be out of date');
     });
   });
 
