@@ -159,14 +159,14 @@ function TenantBackups({
   tenant,
   onRestore,
 }: ListProps & { readonly tenant: string }): JSX.Element {
-  const [isVerified, setVerified] = useState(false);
-  const url = `${adminBase}/backups?tenant=${encodeURIComponent(tenant)}${isVerified ? '&check=1' : ''}`;
-  const { data, fault, refetch } = useQuery(
-    async (signal) => ({ isVerified, ...(await call<{ items: Backup[] }>(url, { signal })) }),
-    [url],
+  const [checks, setChecks] = useState(0);
+  const url = `${adminBase}/backups?tenant=${encodeURIComponent(tenant)}${checks > 0 ? '&check=1' : ''}`;
+  const { data, fault } = useQuery(
+    async (signal) => ({ checks, ...(await call<{ items: Backup[] }>(url, { signal })) }),
+    [url, checks],
   );
   const { data: status } = useBackupStatus();
-  const isVerifying = isVerified && !data?.isVerified && !fault;
+  const isVerifying = data?.checks !== checks && !fault;
   return (
     <>
       <h1>
@@ -184,8 +184,8 @@ function TenantBackups({
           <button
             type="button"
             class="framed"
-            disabled={isVerifying}
-            onClick={isVerified ? refetch : () => setVerified(true)}
+            aria-disabled={isVerifying}
+            onClick={() => isVerifying || setChecks(checks + 1)}
           >
             {isVerifying ? 'Verifying…' : 'Verify backups'}
           </button>

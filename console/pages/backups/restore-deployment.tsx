@@ -3,14 +3,21 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Admin, Candidate } from '../../../src/common/protocol/responses/admin.ts';
+import { asRefusal } from '../../core/outcome.ts';
 import { adminBase, call, type RequestError } from '../../core/service.ts';
 import { ConfirmButton, confirmAction } from '../../shared/confirm.tsx';
 import { Dialog } from '../../shared/dialog.tsx';
-import { Field, Form } from '../../shared/form.tsx';
+import { Field, Form, type Submit } from '../../shared/form.tsx';
 import { useQuery } from '../../shared/query.tsx';
 import { count, formatTimestamp, pluralize } from '../../shared/text.ts';
 import { notifyWriteError } from '../../shared/toasts.tsx';
-import { type BackupStatus, BackupWarnings, restoreChanges, sentence } from './status.tsx';
+import {
+  type BackupStatus,
+  BackupWarnings,
+  fetchBackupStatus,
+  restoreChanges,
+  sentence,
+} from './status.tsx';
 
 type Restore = Admin['restoreAll'];
 
@@ -39,51 +46,59 @@ export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Ele
   useEffect(() => {
     if (data?.state === 'done') restoreChanges.value++;
   }, [data?.state]);
-  const dismiss = () =>
-    call(url, { method: 'DELETE' }).then(
-      () => restoreChanges.value++,
-      (error) => notifyWriteError(error, 'dismiss the notice'),
-    );
-  const preview = isOpen && <Preview onClose={() => setOpen(false)} />;
-  // A recovery can be needed again, or after its notice was dismissed.
-  if (!status.started_empty)
-    return (
-      <>
-        {data && <Progress restore={data} />}
-        {mayRestore && status.schedule && data?.state !== 'running' && (
-          <div class="after">
-            <button type="button" onClick={() => setOpen(true)}>
-              Restore all tenants…
-            </button>
-          </div>
-        )}
-        {preview}
-      </>
-    );
+  // The dialog stays in one place, so that it keeps its error when the status changes behind it.
   return (
-    <section class="card backups-restore" aria-label="Restore the deployment">
-      <h2>Restore the deployment</h2>
-      <p>
-        If this deployment has lost its data, restore all tenants with their settings from the
-        backups.
-        {!mayRestore && ' This requires signing in with API_TOKEN.'}
-      </p>
-      {mayRestore && (
-        <div class="after">
-          <button type="button" class="is-main" onClick={() => setOpen(true)}>
-            Restore all tenants…
-          </button>
-          <ConfirmButton
-            label="Continue without restoring"
-            action="Continue without restoring"
-            detail="This dismisses the notice. The existing backups are kept, and you can still restore them on this page."
-            onConfirm={dismiss}
-          />
-        </div>
+    <>
+      {status.started_empty ? (
+        <section class="card backups-restore" aria-label="Restore the deployment">
+          <h2>Restore the deployment</h2>
+          <p>
+            If this deployment has lost its data, restore all tenants with their settings from the
+            backups.
+            {!mayRestore && ' This requires signing in with API_TOKEN.'}
+          </p>
+          {mayRestore && (
+            <div class="after">
+              <button type="button" class="is-main" onClick={() => setOpen(true)}>
+                Restore all tenants…
+              </button>
+              <ConfirmButton
+                label="Continue without restoring"
+                action="Continue without restoring"
+                detail="This dismisses the notice. The existing backups are kept, and you can still restore them on this page."
+                onConfirm={dismissNotice}
+              />
+            </div>
+          )}
+        </section>
+      ) : (
+        <>
+          {data && <Progress restore={data} />}
+          {/* A recovery can be needed again, or after its notice was dismissed. */}
+          {mayRestore && status.schedule && data?.state !== 'running' && (
+            <div class="after">
+              <button type="button" onClick={() => setOpen(true)}>
+                Restore all tenants…
+              </button>
+            </div>
+          )}
+        </>
       )}
-      {preview}
-    </section>
+      {isOpen && <Preview onClose={() => setOpen(false)} />}
+    </>
   );
+}
+
+async function dismissNotice(): Promise<void> {
+  try {
+    // After someone else's restore, the same request would give up the tenants that it could not restore.
+    if (!(await fetchBackupStatus().catch(asRefusal)).started_empty)
+      throw new Error('someone has started a restore or dismissed the notice in the meantime.');
+    await call(url, { method: 'DELETE' });
+  } catch (error) {
+    notifyWriteError(error, 'dismiss the notice');
+  }
+  restoreChanges.value++;
 }
 
 /** Shows the result of a dry run, and starts the restore. */
@@ -97,15 +112,15 @@ function Preview({ onClose }: { readonly onClose: () => void }): JSX.Element {
     },
     [deployment, replace],
   );
-  const start = async () => {
+  const start: Submit = async (_, closed) => {
     if (plan?.replace !== replace) throw new Error(fault?.message ?? 'Wait for the new preview.');
     const action = 'Replace the tenants';
     const detail =
       'Each tenant that has been written to in this deployment gets the data and the API tokens of its backup. Its current data stays in the Deleted list until it is purged.';
     if (replace && !(await confirmAction({ action, detail, requiresWord: 'replace' }))) return;
-    await call(url, { method: 'POST', body: { deployment: plan.deployment, replace } });
-    restoreChanges.value++;
-    onClose();
+    const body = { deployment: plan.deployment, replace };
+    await call(url, { method: 'POST', body }).finally(() => restoreChanges.value++);
+    if (!closed.aborted) onClose();
   };
   return (
     <Dialog title="Restore all tenants" onClose={onClose}>

@@ -4,8 +4,9 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Admin } from '../../../src/common/protocol/responses/admin.ts';
 import type { V1 } from '../../../src/common/protocol/responses/v1.ts';
+import { isOutcomeUnknown } from '../../core/outcome.ts';
 import { navigate } from '../../core/route.ts';
-import { adminBase, call } from '../../core/service.ts';
+import { adminBase, call, type RequestError } from '../../core/service.ts';
 import { confirmAction } from '../../shared/confirm.tsx';
 import { Dialog } from '../../shared/dialog.tsx';
 import { Form, type Submit } from '../../shared/form.tsx';
@@ -28,6 +29,16 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
   const { tenant, backup, taken_at: takenAt, revision } = item;
   const [replace, setReplace] = useState(false);
   const [isSent, setSent] = useState(false);
+  const [namesInDoubt] = useState(() => new Set<string>());
+  const explain = (name: string, error: RequestError): never => {
+    if (replace) return adviseIfTaken('Restore the backup as a copy instead.')(error);
+    if (isOutcomeUnknown(error)) namesInDoubt.add(name);
+    if (error.code === 'tenant-exists' && namesInDoubt.has(name))
+      throw new Error(
+        `${name} already exists, and your earlier request may have created it. Check it on the Tenants page before you restore another copy.`,
+      );
+    return adviseIfTaken('Choose an unused name.')(error);
+  };
   const restore: Submit = async ({ name = tenant }, closed) => {
     if (replace && !(await confirmReplacement(item))) return;
     setSent(true);
@@ -36,9 +47,7 @@ export function RestoreTenant({ backup: item, onClose }: RestoreProps): JSX.Elem
       method: 'POST',
       body: { backup, replace },
     })
-      .catch(
-        adviseIfTaken(replace ? 'Restore the backup as a copy instead.' : 'Choose an unused name.'),
-      )
+      .catch((error) => explain(name, error))
       .finally(() => setSent(false));
     const notes = [detail, warning].filter(Boolean).join('; ');
     notify({ text: notes ? `Restored ${name}: ${notes}` : `Restored ${name}.` });

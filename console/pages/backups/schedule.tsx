@@ -3,6 +3,7 @@
 import type { JSX } from 'preact';
 import type { Admin } from '../../../src/common/protocol/responses/admin.ts';
 import { adminBase, call } from '../../core/service.ts';
+import { useBusy } from '../../shared/busy.ts';
 import { clockTime } from '../../shared/text.ts';
 import { notify, notifyWriteError } from '../../shared/toasts.tsx';
 import type { BackupSchedule } from './status.tsx';
@@ -16,6 +17,7 @@ interface ScheduleProps {
 
 export function Schedule({ schedule, keyId, onStarted }: ScheduleProps): JSX.Element {
   const { every, keep, destination, next_round_at: nextAt } = schedule;
+  const [isBusy, run] = useBusy();
   const start = async () => {
     try {
       const { round } = await call<Admin['backupRound']>(`${adminBase}/backups`, {
@@ -49,7 +51,7 @@ export function Schedule({ schedule, keyId, onStarted }: ScheduleProps): JSX.Ele
         </div>
       ))}
       {onStarted && (
-        <button type="button" class="framed" onClick={() => void start()}>
+        <button type="button" class="framed" aria-disabled={isBusy} onClick={() => run(start)}>
           Back up now
         </button>
       )}

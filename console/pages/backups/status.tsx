@@ -14,12 +14,11 @@ export type BackupStatus = Admin['backupStatus'];
 /** Increases when a restore of the deployment starts, finishes or is dismissed. */
 export const restoreChanges = signal(0);
 
+export const fetchBackupStatus = (signal?: AbortSignal): Promise<BackupStatus> =>
+  call(`${adminBase}/backups/status`, signal && { signal });
+
 export const useBackupStatus = (everyMs = 0): QueryResult<BackupStatus> =>
-  useQuery(
-    (signal) => call(`${adminBase}/backups/status`, { signal }),
-    [restoreChanges.value, everyMs],
-    everyMs,
-  );
+  useQuery(fetchBackupStatus, [restoreChanges.value, everyMs], everyMs);
 
 export function BackupWarnings(props: {
   status: Pick<BackupStatus, 'warnings'> | null;

@@ -16,6 +16,7 @@ import {
   tabTo,
   withPage,
 } from '../../support/browser.ts';
+import { loseResponses } from '../../support/console-site.ts';
 import { type Server, startServer } from '../../support/server.ts';
 import { waits } from '../../support/waits.ts';
 
@@ -218,8 +219,17 @@ describe.skipIf(isBrowserMissing)("the operator's pages", () => {
         .getByText(/reissued/)
         .first()
         .waitFor();
-      await press(page, 'Start the restore');
-      await notice.waitFor({ state: 'detached' });
+      await open('backups/', async (colleague) => {
+        await press(colleague, 'Continue without restoring');
+        await loseResponses(page, /admin\/restore$/);
+        await press(page, 'Start the restore');
+        await notice.waitFor({ state: 'detached' });
+        await press(colleague, 'Continue without restoring');
+        await colleague.getByText('someone has started a restore').waitFor();
+        await card(colleague, 'Restore the deployment').waitFor({ state: 'detached' });
+      });
+      await page.getByRole('dialog').getByText('may or may not have succeeded').waitFor();
+      await page.keyboard.press('Escape');
       await card(page, 'The restore has finished').getByText('0 failed').waitFor();
       await page.getByText('Scheduled backups are paused').waitFor({ state: 'detached' });
     });

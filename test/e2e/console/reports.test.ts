@@ -6,7 +6,14 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it, vi } from 'vitest';
 import type { Admin } from '../../../src/common/protocol/responses/admin.ts';
 import { checkPage, isBrowserMissing } from '../../support/browser.ts';
-import { button, confirm, goTo, holdResponse, useConsoleSite } from '../../support/console-site.ts';
+import {
+  button,
+  confirm,
+  goTo,
+  holdResponse,
+  loseResponses,
+  useConsoleSite,
+} from '../../support/console-site.ts';
 import { waits } from '../../support/waits.ts';
 
 interface Issued {
@@ -81,6 +88,38 @@ describe.skipIf(isBrowserMissing)('what the console reports', () => {
       await button(page, /^Needs attention/).click();
       await page.getByText('backup pending').first().waitFor({ state: 'detached' });
       expect(await page.getByRole('row', { name: /^shop/ }).count()).toBe(0);
+    });
+  });
+
+  it('shows the progress of backup actions, and does not advise a second copy after a lost response', async () => {
+    await callApi('PUT', '/admin/tenants/saved', {});
+    await fill('saved', { a: '1' });
+    await open('console/#/backups/', async (page) => {
+      const isFocusedAndBusy = async (name: string) =>
+        button(page, name).and(page.locator(':focus[aria-disabled=true]')).waitFor();
+      await button(page, 'Back up now').waitFor();
+      const round = await holdResponse(page, /admin\/backups$/);
+      await button(page, 'Back up now').press('Enter');
+      await isFocusedAndBusy('Back up now');
+      await round.release();
+      const list = () => callApi<Admin['backups']>('GET', '/admin/backups?tenant=saved');
+      await vi.waitUntil(async () => (await list()).items.length, slow);
+
+      await goTo(page, 'backups/saved');
+      for (let checks = 0; checks < 2; checks++) {
+        const check = await holdResponse(page, /check=1/);
+        await button(page, 'Verify backups').press('Enter');
+        await isFocusedAndBusy('Verifying…');
+        await check.release();
+      }
+
+      await loseResponses(page, /restore$/);
+      await button(page, 'Restore…').first().press('Enter');
+      await confirm(page, 'Restore');
+      await page.getByText('may or may not have succeeded').waitFor();
+      await page.unrouteAll();
+      await confirm(page, 'Restore');
+      await page.getByText('your earlier request may have created it').waitFor();
     });
   });
 
