@@ -1,5 +1,5 @@
 /**
- * docs/etcd/compatibility.md describes only RPCs in the protos, and the messages have the same fields as
+ * docs/reference/compatibility.md describes only RPCs in the protos, and the messages have the same fields as
  * etcd's.
  */
 import { readFileSync } from 'node:fs';
@@ -15,7 +15,7 @@ import { file_v3election } from '../../src/common/gen/v3election_pb.js';
 import { file_v3lock } from '../../src/common/gen/v3lock_pb.js';
 import { etcdMessages } from './etcd-messages.ts';
 
-const page = readFileSync('docs/etcd/compatibility.md', 'utf8');
+const page = readFileSync('docs/reference/compatibility.md', 'utf8');
 const registry = createRegistry(
   ...[file_rpc, file_cluster, file_maintenance, file_auth, file_mvcc, file_v3lock, file_v3election],
 );

@@ -11,7 +11,7 @@ test.each(pagesWithTables())('$path is up to date; if not, run npm run gen', asy
 });
 
 test('compatibility.md describes only flags that its generated list has', () => {
-  const page = readFileSync('docs/etcd/compatibility.md', 'utf8');
+  const page = readFileSync('docs/reference/compatibility.md', 'utf8');
   const flagsIn = (lines: RegExp) =>
     page
       .match(lines)

@@ -51,7 +51,7 @@ export interface Exchange extends Partial<ExchangeResult> {
   readonly volatile?: readonly string[];
   /**
    * Other correct responses: those of another etcd version, another order of messages that etcd
-   * sends in random order, or Quorate's where docs/etcd/compatibility.md explains why it is better.
+   * sends in random order, or Quorate's where docs/reference/compatibility.md explains why it is better.
    */
   readonly alternatives?: readonly ExchangeResult[];
   readonly nondeterministic?: boolean;
