@@ -2,7 +2,7 @@
  * `npm run bench:snapshot` measures what a snapshot of a large tenant costs its sender and its
  * receiver: how long it blocks a turn of the leader and of a distant follower, and their memory
  * use. It uses SQLite files in a temporary directory, which need three times the size of the
- * tenant. docs/decisions/snapshots.md has the results.
+ * tenant. src/node-do/peers/README.md describes the chunks.
  *
  * - `--megabytes 1024`: the total size of the values
  * - `--value 1024`: the size of each value in bytes

@@ -1,6 +1,6 @@
 /**
  * After a conflict, `transaction` and `update` ask the leader for a turn: the leader delays the attempt's first read
- * until the callers ahead have committed (docs/decisions/turns.md). A turn is only advice. If a server or a gateway
+ * until the callers ahead have committed (client/transaction/README.md). A turn is only advice. If a server or a gateway
  * ignores the request for one, the call retries as it would have done anyway.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Sends the calls of one batch to the group. They are sent together as long as their responses are
- * small (docs/decisions/router.md).
+ * small (etcd/node/bridge/README.md).
  *
  * The member and the router hold a batch's responses in memory, so a call with a large response is
  * sent only when there is memory for it. A write reserves its largest possible response, because it

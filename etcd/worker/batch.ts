@@ -1,6 +1,6 @@
 /**
  * POST /v3/batch, an extension to etcd's API. It carries many calls in one request, for the bridge,
- * which has many clients (docs/decisions/router.md). Each call has the same result as it would have
+ * which has many clients (etcd/node/bridge/README.md). Each call has the same result as it would have
  * alone. The response streams the results as the calls complete.
  */
 

@@ -1,6 +1,6 @@
 /**
  * The two message formats of /v3: JSON, as in etcd's gateway, and protobuf, which only Quorate
- * supports (docs/decisions/bridge.md). Errors are JSON in both.
+ * supports (etcd/node/bridge/README.md). Errors are JSON in both.
  */
 
 import {

@@ -2,7 +2,7 @@
  * /v3/watch as a WebSocket. As in etcd, messages are JSON values in both directions. With the
  * subprotocol `protobuf` each binary message has one request or response. With `protobuf-receipts`
  * the responses also come at the client's pace, and the bridge has a socket for many streams
- * (docs/decisions/bridge.md).
+ * (etcd/node/bridge/README.md).
  */
 
 import {

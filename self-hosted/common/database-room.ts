@@ -1,5 +1,5 @@
 /**
- * Keeps the databases of a self-hosted node from using up its open files (docs/decisions/overload.md).
+ * Keeps the databases of a self-hosted node from using up its open files (self-hosted/worker/routing/README.md).
  * workerd opens a database before any code of its member runs, so the caller has to hold back.
  */
 import { dateMs, sleep, steadyMs } from '../../src/common/runtime/clock.ts';

@@ -1,6 +1,6 @@
 /**
  * Reads the registry at a member near this router, so that a new router instance need not reach the registry's
- * leader before its first read (docs/decisions/router.md). The rows may be outdated. Each function returns null
+ * leader before its first read (src/group/README.md). The rows may be outdated. Each function returns null
  * if there is no such member or it cannot serve the read, and none creates the registry.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';

@@ -1,6 +1,6 @@
 /**
  * Requests from this isolate to the same member share a call, because a call costs more than the
- * requests in it (docs/decisions/router.md). Each request still completes on its own.
+ * requests in it (src/group/README.md). Each request still completes on its own.
  *
  * On Workers each request has its own context, which ends when its client disconnects. So one
  * request sends each batch within its `waitUntil`, and every other request in the batch needs a

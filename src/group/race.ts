@@ -1,6 +1,6 @@
 /**
  * Locates a router that does not know its region, such as that of an RPC call, which has no `cf`. It calls all
- * members at once, and the first to respond counts as the nearest (docs/decisions/router.md).
+ * members at once, and the first to respond counts as the nearest (src/group/README.md).
  */
 
 import { memberPaths, type TenantId } from '../common/protocol/member.ts';

@@ -55,7 +55,7 @@ export interface Nodes<Env> {
   cannotReachLeader(request: RoutedRequest<Env>, isSuspected?: boolean): false | Promise<boolean>;
 }
 
-/** The admission gate, which delays or refuses requests while the node is overloaded (docs/decisions/overload.md). */
+/** The admission gate, which delays or refuses requests while the node is overloaded (self-hosted/worker/routing/README.md). */
 export interface Admission<Env> {
   /** Passes the gate. Returns undefined if the request is exempt, and resolves to null if it is refused. */
   enter(
@@ -79,7 +79,7 @@ export interface Disk<Env> {
   explainFailure(request: RoutedRequest<Env>, result: Refusal): Refusal | Promise<Refusal>;
 }
 
-/** The open files that a watch needs for its socket to another node (docs/decisions/overload.md#open-files). */
+/** The open files that a watch needs for its socket to another node (self-hosted/worker/routing/README.md#open-files). */
 export interface WatchFiles<Env> {
   /** Whether a watch at the leader would exceed a node's limit on open files. */
   areLacking(env: Env, tenant: TenantId): boolean;

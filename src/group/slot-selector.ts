@@ -3,7 +3,7 @@
  * requests.
  *
  * Members come first, then the founding slots, because some of those always know where the group is
- * (docs/decisions/membership.md). No slot is called again before all others were called. Requests
+ * (src/node-do/slot/README.md). No slot is called again before all others were called. Requests
  * of one tenant run concurrently, so a request replaces another one's hint only if it knows more.
  */
 

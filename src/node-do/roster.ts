@@ -1,7 +1,7 @@
 /**
  * The members as clients see them, with the IDs, names and URLs that etcd would give them. The
  * roster includes the Raft configuration, and members that were added but have no slot yet
- * (docs/decisions/membership.md).
+ * (docs/reference/compatibility.md#cluster).
  */
 
 import { parsePeerUrls, urlOfSlot } from '../common/etcd/peer-urls.ts';

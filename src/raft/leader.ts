@@ -31,7 +31,7 @@ export function becomeLeader(state: State, candidate: Candidate): void {
   state.termLeaderBoot = state.boot;
   state.hardStateChanged = true;
   // Nobody sends the rest of a snapshot to a leader. This happens to the survivor of a lost quorum
-  // (docs/decisions/membership.md).
+  // (src/node-do/slot/README.md).
   if (state.receiving) abandonReception(state);
   // Only an entry of its own term shows a leader what is committed (thesis 3.6.2, 6.4).
   const role = newLeader(log.lastIndex + 1, true, null);
@@ -59,7 +59,7 @@ function startFromVotes(state: State, role: Leader, { granted }: Candidate): voi
 }
 
 /**
- * Resumes the term of a leader that was evicted (docs/decisions/core.md). Its log holds everything
+ * Resumes the term of a leader that was evicted (src/raft/README.md). Its log holds everything
  * that it ever sent, because nothing is sent before it is durable. Its new boot number makes the
  * others ignore its earlier instance.
  *

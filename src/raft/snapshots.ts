@@ -1,6 +1,6 @@
 /**
  * Catching up by snapshot. The leader decides which chunk it sends next, the follower which one it
- * wants. Only the host knows the content (docs/decisions/snapshots.md).
+ * wants. Only the host knows the content (src/node-do/peers/README.md).
  */
 import {
   abandonReception,

@@ -58,7 +58,7 @@ export interface Leader {
   readonly type: 'leader';
   /**
    * Reads wait until the commit index reaches this: everything that an earlier leader, or an
-   * earlier instance of this one, may have committed (thesis 6.4; docs/decisions/core.md).
+   * earlier instance of this one, may have committed (thesis 6.4; src/raft/README.md).
    */
   readonly barrier: LogIndex;
   /**

@@ -1,6 +1,6 @@
 /**
  * A slot that was added but never joined is the same member when it is added again
- * (docs/decisions/core.md).
+ * (src/raft/README.md).
  */
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';

@@ -1,6 +1,6 @@
 /**
  * Writes trigger the automatic compaction of history beyond the retention
- * (docs/decisions/maintenance.md).
+ * (src/node-do/upkeep/README.md).
  */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';

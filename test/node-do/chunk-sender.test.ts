@@ -1,6 +1,6 @@
 /**
  * How many chunks of a snapshot share a message, and when none is sent
- * (docs/decisions/snapshots.md).
+ * (src/node-do/peers/README.md).
  */
 import { describe, expect, it } from 'vitest';
 import {

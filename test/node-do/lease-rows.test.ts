@@ -1,6 +1,6 @@
 /**
  * The rows that keep-alives write at the leader, and how its next instance uses them
- * (docs/decisions/leases.md).
+ * (src/node-do/leases/README.md).
  */
 import { describe, expect, it } from 'vitest';
 import type { Cluster } from '../sim/cluster.ts';

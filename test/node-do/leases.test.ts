@@ -1,6 +1,6 @@
 /**
  * How leases behave for the clients of a simulated group, and what they cost
- * (docs/decisions/leases.md).
+ * (src/node-do/leases/README.md).
  */
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';

@@ -1,6 +1,6 @@
 /**
  * A tenant's quota: filling it, refused writes, freeing space and resuming
- * (docs/decisions/maintenance.md).
+ * (src/node-do/upkeep/README.md).
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';

@@ -1,4 +1,4 @@
-/** A member that is receiving a snapshot when another one begins (docs/decisions/snapshots.md). */
+/** A member that is receiving a snapshot when another one begins (src/node-do/peers/README.md). */
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import { type Envelope, EnvelopeSchema } from '../../src/common/gen/peer_pb.js';

@@ -1,6 +1,6 @@
 /**
  * Reads that limit the size of their reply, because other replies share the call
- * (docs/decisions/router.md).
+ * (src/group/README.md).
  */
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';

@@ -1,4 +1,4 @@
-/** Members behind links with little bandwidth (docs/decisions/links.md). */
+/** Members behind links with little bandwidth (src/node-do/peers/README.md). */
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { ChangeMembershipSchema } from '../../src/common/gen/member_pb.js';

@@ -1,6 +1,6 @@
 /**
  * A slot that was added and removed without learning of it is the same member when it is added
- * again (docs/decisions/core.md).
+ * again (src/raft/README.md).
  */
 import { expect, it } from 'vitest';
 import { type Group, groupLedBy } from './support/group.ts';

@@ -1,6 +1,6 @@
 /**
  * Log compaction: how far the log may be compacted, and the state of the log and of progress
- * afterwards (docs/decisions/snapshots.md).
+ * afterwards (src/node-do/peers/README.md).
  */
 import { describe, expect, it } from 'vitest';
 import { RaftLog } from '../../src/raft/log.ts';

@@ -1,5 +1,5 @@
 /**
- * A leader that was evicted leads its term again (docs/decisions/core.md), and a leader whose
+ * A leader that was evicted leads its term again (src/raft/README.md), and a leader whose
  * storage was rolled back does not (consensus-rules.md 13).
  */
 import { describe, expect, it } from 'vitest';

@@ -1,5 +1,5 @@
 /**
- * Catching up by snapshot (docs/decisions/snapshots.md, consensus-rules.md 5).
+ * Catching up by snapshot (src/node-do/peers/README.md, consensus-rules.md 5).
  */
 import { describe, expect, it } from 'vitest';
 import { RaftCore } from '../../src/raft/core.ts';

@@ -1,4 +1,4 @@
-/** Leadership transfer (thesis 3.10, docs/decisions/membership.md). */
+/** Leadership transfer (thesis 3.10, src/control/members/README.md). */
 import { describe, expect, it } from 'vitest';
 import { defaultSettings } from '../../src/raft/settings.ts';
 import type { MemberId, Message } from '../../src/raft/types.ts';

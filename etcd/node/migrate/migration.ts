@@ -1,5 +1,5 @@
 /**
- * Keeps a tenant at the revision of an etcd (docs/decisions/migration.md). All progress is in the tenant, so after
+ * Keeps a tenant at the revision of an etcd (etcd/node/migrate/README.md). All progress is in the tenant, so after
  * any failure the work simply starts again from the tenant's revision.
  */
 

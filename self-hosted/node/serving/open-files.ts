@@ -1,6 +1,6 @@
 /**
  * Keeps clients from using up the open files of workerd, which exits if it cannot accept a connection, and of
- * this process (docs/decisions/overload.md). Only Linux shows another process's files, so other systems have no limit.
+ * this process (self-hosted/worker/routing/README.md). Only Linux shows another process's files, so other systems have no limit.
  */
 
 import type { EventEmitter } from 'node:events';

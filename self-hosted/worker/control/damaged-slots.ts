@@ -1,5 +1,5 @@
 /**
- * Finds the slots for the successors of damaged members on a cluster (docs/decisions/damage.md). A successor takes another
+ * Finds the slots for the successors of damaged members on a cluster (src/node-do/damage/README.md). A successor takes another
  * slot if it can, so that the damaged copy stays as it is. The membership loop does the rest.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Removes a node from the cluster (docs/decisions/membership.md).
+ * Removes a node from the cluster (self-hosted/worker/control/README.md).
  *
  * 1. `beginRemoval` checks all tenants, and marks the node as leaving. It gets no new members from then on.
  * 2. `finishRemoval` moves every group off the node, and drops the node from the list. If the request does

@@ -1,5 +1,5 @@
 /**
- * Serves the small requests that the shared port's relay sends as frames (docs/decisions/bridge.md). They pass the same
+ * Serves the small requests that the shared port's relay sends as frames (etcd/node/bridge/README.md). They pass the same
  * router as all others, but need no invocation or connection of their own.
  */
 import { countedLengthOf } from '../../../src/common/memory/send.ts';

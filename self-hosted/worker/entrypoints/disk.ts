@@ -1,6 +1,6 @@
 /**
  * The entry point for `quorate serve`, on a private socket. It receives that process's reports, such as those about
- * the disk, and the client requests that it relays as frames (docs/decisions/router.md#frames-and-options).
+ * the disk, and the client requests that it relays as frames (src/router/README.md#frames-and-options).
  */
 
 import { WorkerEntrypoint } from 'cloudflare:workers';

@@ -1,6 +1,6 @@
 /**
  * Carries a busy member's small Raft messages to another self-hosted node over a WebSocket
- * (docs/decisions/host.md). Each frame is an envelope, and gets one frame as its reply. Replies are
+ * (self-hosted/README.md). Each frame is an envelope, and gets one frame as its reply. Replies are
  * matched by their order, so a socket ends with its first failure. The output gate holds each frame.
  */
 import { largeBytes } from '../../../src/node-do/network/link.ts';

@@ -1,5 +1,5 @@
 /**
- * Limits a self-hosted router's connections to other nodes by the spare files at both ends (docs/decisions/overload.md).
+ * Limits a self-hosted router's connections to other nodes by the spare files at both ends (self-hosted/worker/routing/README.md).
  * The sender has to do this, because the receiver's workerd accepts a connection before any code can refuse it.
  */
 

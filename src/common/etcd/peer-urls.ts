@@ -1,5 +1,5 @@
 /**
- * Parses members' peer URLs as etcd 3.5 does. Some URLs name a slot (docs/decisions/membership.md):
+ * Parses members' peer URLs as etcd 3.5 does. Some URLs name a slot (docs/reference/compatibility.md#cluster):
  * `http://place-4:2380`, or `http://place-4.weur:2380` with a location hint.
  */
 import { isLocationHint, type LocationHint } from '../placement/location-hints.ts';

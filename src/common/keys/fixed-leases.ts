@@ -1,5 +1,5 @@
 /**
- * A fixed lease is the lease of a key with a TTL (docs/decisions/deadlines.md). Its ID has 19 decimal
+ * A fixed lease is the lease of a key with a TTL (src/node-do/leases/README.md). Its ID has 19 decimal
  * digits: 14 for its deadline, 2 for a serial number, and 3 from a hash of its key. IDs therefore sort by
  * deadline, both as numbers and as strings. The serial number is odd if the lease has ended its key's previous one.
  */

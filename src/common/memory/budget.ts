@@ -1,5 +1,5 @@
 /**
- * The memory budget that the router and all members of an isolate share (docs/decisions/memory.md).
+ * The memory budget that the router and all members of an isolate share (src/common/memory/README.md).
  *
  * This file divides the budget. Long-lived objects report their size through an Account (account.ts), and
  * requests hold a Share (share.ts). The runtime reports neither an evicted object nor a canceled request,

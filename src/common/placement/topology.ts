@@ -3,7 +3,7 @@
  * member (node-do/platform.ts) use this description. Cloudflare has no nodes, so it has no topology.
  *
  * A slot is a numbered position that can hold a member, and slots 1 to 5 are the founding slots, where a
- * group normally starts (docs/decisions/membership.md#creating-a-group).
+ * group normally starts (src/node-do/slot/README.md#creating-a-group).
  */
 export interface Topology {
   /** The name of the slot's node. Undefined on a standalone server, and if the slot has no node. */

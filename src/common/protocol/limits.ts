@@ -163,7 +163,7 @@ export const fastPlanCursor = '00';
 /** A node that takes longer to respond to a ping, or to a similar query, counts as unreachable. */
 export const pingTimeoutMs = 1_000;
 
-/** The most keys and ranges that one turn covers (docs/decisions/turns.md). */
+/** The most keys and ranges that one turn covers (client/transaction/README.md). */
 export const turnClaimsMax = 8;
 
 /** The longest time for which the leader delays a read that asks for a turn. */

@@ -1,4 +1,4 @@
-/** What members, routers and the application's code know of scheduled calls (docs/decisions/scheduled-calls.md). */
+/** What members, routers and the application's code know of scheduled calls (src/node-do/scheduled/README.md). */
 import type { Planner } from './procedures.ts';
 
 export const callStates = ['waiting', 'running', 'failed', 'held'] as const;

@@ -6,7 +6,7 @@
  * this directory that serve both use `dateMs`, and tolerate its jumps.
  *
  * Workers have no monotonic clock: `performance.now()` is the wall clock too. How the wall clock misbehaves
- * depends on where the code runs (docs/decisions/host.md):
+ * depends on where the code runs (src/node-do/README.md):
  *
  * - On Cloudflare, each request and each Durable Object has its own clock, which advances only at I/O and
  *   never passes a timer that has yet to fire. A reading can therefore be far behind an earlier reading of

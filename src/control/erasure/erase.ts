@@ -1,5 +1,5 @@
 /**
- * Erases a customer: purges each of its tenants, and then deletes their backups (docs/decisions/names.md#erasure).
+ * Erases a customer: purges each of its tenants, and then deletes their backups (src/control/tenants/README.md#erasure).
  * The request first writes `erasures/{origin}` and a job, which repeats the work until it finds nothing to do.
  */
 import * as v from 'valibot';

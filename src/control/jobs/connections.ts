@@ -1,5 +1,5 @@
 /**
- * Shares the connections of a registry member on Cloudflare among its jobs (docs/decisions/control-plane.md#connections).
+ * Shares the connections of a registry member on Cloudflare among its jobs (src/control/README.md#connections).
  *
  * The budget starts narrow: jobs get four of the object's six connections, which leaves two for Raft. Once a probe has
  * shown that calls to objects do not count, it is wide, and limits only the calls to buckets and the webhook.
@@ -111,7 +111,7 @@ export class JobConnections implements Subrequests {
         if (steadyMs() - queuedMs >= patienceOf(call)) throw notSent();
         call.sinceMs = steadyMs();
         // The call may leave at a greater depth, if a deeper one arrives before the output gate opens. A tenant
-        // that called back at once would then lengthen that chain without limit (docs/decisions/host.md).
+        // that called back at once would then lengthen that chain without limit (src/node-do/peers/README.md).
         const claimed = isToRegistry(call) ? depth : Math.max(depth, backgroundDepthMax);
         return send(claimed, call.controller?.signal);
       });

@@ -1,5 +1,5 @@
 /**
- * The only code in the control plane that changes a group's members (docs/decisions/membership.md).
+ * The only code in the control plane that changes a group's members (src/control/members/README.md).
  *
  * Each round compares the group's present members with the target and takes the next action, so a move can
  * be interrupted anywhere. A cancellation is only another target. The plan is saved before the group acts

@@ -1,5 +1,5 @@
 /**
- * Claims the ID and the name of a tenant in a backup (docs/decisions/restores.md#claiming-an-id-and-a-name).
+ * Claims the ID and the name of a tenant in a backup (src/control/restore/README.md#claiming-an-id-and-a-name).
  * Clients may have created empty groups under them. `take` vacates those groups, and `undo` gives
  * the claim up, for example because a client has written to one first.
  */

@@ -1,5 +1,5 @@
 /**
- * A tenant's record in the registry, and the keys that belong to it (docs/decisions/names.md#states).
+ * A tenant's record in the registry, and the keys that belong to it (src/control/tenants/README.md#states).
  *
  * - `tenants/{name}` holds the record of the tenant that has the name.
  * - `deleted/{id}` holds it from the tenant's deletion until its purge.

@@ -1,8 +1,8 @@
 /**
- * Finds the group for an ID that an application has stored (docs/decisions/names.md#opening-a-tenant-by-its-id).
+ * Finds the group for an ID that an application has stored (src/control/tenants/README.md#opening-a-tenant-by-its-id).
  * The ID leads to its own group, and later to the tenant with the same origin. It never creates a tenant.
  *
- * See docs/decisions/names.md#terms for the terms origin, successor and closed.
+ * See src/control/tenants/README.md#terms for the terms origin, successor and closed.
  */
 
 import { foundingSlots } from '../../common/protocol/limits.ts';

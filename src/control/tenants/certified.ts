@@ -5,7 +5,7 @@
  * and renew them automatically. So a name alone selects only the first tenant that was created under it. A
  * certificate for a later one also has that tenant's original ID (`originOf`).
  *
- * See docs/decisions/names.md#terms for the terms holder, origin and closed.
+ * See src/control/tenants/README.md#terms for the terms holder, origin and closed.
  */
 
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';

@@ -2,7 +2,7 @@
  * Creates a tenant with the keys that another one has, or had. Writes the record of the new tenant first,
  * and then copies (copy.ts).
  *
- * See docs/decisions/names.md#terms for the term predecessor.
+ * See src/control/tenants/README.md#terms for the term predecessor.
  */
 
 import type { TenantId } from '../../common/protocol/member.ts';

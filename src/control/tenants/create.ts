@@ -1,7 +1,7 @@
 /**
  * Creates a tenant: writes its record first, and then creates its group.
  *
- * See docs/decisions/names.md#terms for the terms holder, first ID and retired.
+ * See src/control/tenants/README.md#terms for the terms holder, first ID and retired.
  */
 
 import { jurisdictions, namespaceFor } from '../../common/placement/jurisdiction.ts';

@@ -4,7 +4,7 @@
  * `default` exists without anybody creating it, and so do implicit tenants. Their record is written by the first
  * operation that changes them. Until then they have an unwritten record, whose `modRevision` is 0.
  *
- * See docs/decisions/names.md#terms for the term closed.
+ * See src/control/tenants/README.md#terms for the term closed.
  */
 
 import { defaultTenant, withHistory } from '../../common/protocol/member.ts';

@@ -4,7 +4,7 @@
  *
  * The name `default` is never free: it passes to an empty tenant.
  *
- * See docs/decisions/names.md#terms for the terms holder, closed and retired.
+ * See src/control/tenants/README.md#terms for the terms holder, closed and retired.
  */
 
 import { defaultTenant } from '../../common/protocol/member.ts';

@@ -1,7 +1,7 @@
 /**
  * Converts between the record of a tenant that has its name and the record of a deleted one.
  *
- * See docs/decisions/names.md#terms for the term closed.
+ * See src/control/tenants/README.md#terms for the term closed.
  */
 
 import { dateMs } from '../../common/runtime/clock.ts';

@@ -1,7 +1,7 @@
 /**
  * Replaces a tenant by an empty one with the same settings. For `default`, this is also how it is deleted.
  *
- * See docs/decisions/names.md#terms for the terms successor and origin.
+ * See src/control/tenants/README.md#terms for the terms successor and origin.
  */
 import type { TenantId } from '../../common/protocol/member.ts';
 import { type PreparedRequest, prepareTenantChange } from '../../group/prepare.ts';

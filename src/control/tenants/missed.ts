@@ -1,7 +1,7 @@
 /**
  * Creations, deletions and replacements that the groups have committed, but a recovered registry has lost.
  *
- * See docs/decisions/names.md#terms for the terms successor and fence.
+ * See src/control/tenants/README.md#terms for the terms successor and fence.
  */
 
 import { replacedBy } from '../../group/status.ts';

@@ -3,7 +3,7 @@
  * (tenants/founders.ts), but routers may still take the name for an older group that is on a node that is down.
  * A recovered registry generates IDs too, and retires the first ID in the same way.
  *
- * See docs/decisions/names.md#terms for the terms first ID and retired.
+ * See src/control/tenants/README.md#terms for the terms first ID and retired.
  */
 
 import { type BirthAnswer, Tombstone_Kind } from '../../common/gen/peer_pb.js';

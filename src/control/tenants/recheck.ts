@@ -4,7 +4,7 @@
  *
  * Operations still make their own comparison (rows/outdated.ts), because they do not wait for this job.
  *
- * See docs/decisions/names.md#terms for the terms holder, successor and fence.
+ * See src/control/tenants/README.md#terms for the terms holder, successor and fence.
  */
 
 import * as v from 'valibot';

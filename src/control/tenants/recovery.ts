@@ -1,10 +1,10 @@
 /**
- * The registry's part in recovering a group that has lost its quorum (docs/decisions/membership.md).
+ * The registry's part in recovering a group that has lost its quorum (src/node-do/slot/README.md).
  *
  * A member may have missed its group's deletion or fence. Recovering the group from that member would
  * reopen it, although its name may belong to another group by now (consensus-rules.md 19).
  *
- * See docs/decisions/names.md#terms for the terms closed and fence.
+ * See src/control/tenants/README.md#terms for the terms closed and fence.
  */
 
 import { systemTenant, type TenantId, withMetrics } from '../../common/protocol/member.ts';

@@ -1,8 +1,8 @@
 /**
  * Finds out what has become of a request's tenant once its group has refused the request or has failed
- * (docs/decisions/names.md#finding-a-group). A request never moves from one customer to another.
+ * (src/control/tenants/README.md#finding-a-group). A request never moves from one customer to another.
  *
- * See docs/decisions/names.md#terms for the terms origin, closed and fence.
+ * See src/control/tenants/README.md#terms for the terms origin, closed and fence.
  */
 import { create } from '@bufbuild/protobuf';
 import { RangeRequestSchema } from '../../common/gen/rpc_pb.js';

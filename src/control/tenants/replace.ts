@@ -9,7 +9,7 @@
  *
  * The two groups are never open at the same time (consensus-rules.md 16).
  *
- * See docs/decisions/names.md#terms for the terms closed and fence.
+ * See src/control/tenants/README.md#terms for the terms closed and fence.
  */
 
 import { defaultTenant, type TenantId } from '../../common/protocol/member.ts';

@@ -2,7 +2,7 @@
  * A snapshot is restored into a group that is reserved under a tenant ID (successor.ts). When the restore is
  * complete, this class assigns the tenant's name to that group.
  *
- * See docs/decisions/names.md#terms for the terms holder, successor and retired.
+ * See src/control/tenants/README.md#terms for the terms holder, successor and retired.
  */
 
 import { configOf } from '../../common/settings/config.ts';

@@ -1,6 +1,6 @@
 /**
  * Lets a self-hosted router's concurrent requests share a lookup. Lookups precede the admission gate
- * (docs/decisions/overload.md), and each of their calls needs a connection, so a burst of first requests could
+ * (self-hosted/worker/routing/README.md), and each of their calls needs a connection, so a burst of first requests could
  * otherwise use up the node's open files.
  *
  * A request takes only the result of a lookup that began after it arrived, which is as recent as its own would be.

@@ -3,7 +3,7 @@
  * interrupted anywhere is simply repeated. A step that cannot be completed yet throws Unfinished or
  * RegistryError.
  *
- * See docs/decisions/names.md#terms for the terms job and closed.
+ * See src/control/tenants/README.md#terms for the terms job and closed.
  */
 
 import { dateMs } from '../../common/runtime/clock.ts';

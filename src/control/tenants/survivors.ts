@@ -1,6 +1,6 @@
 /**
  * A recovery starts a new group from one member, and the other members of the old group stop. This file erases
- * those whose data is not needed (docs/decisions/membership.md#recovering-from-a-lost-quorum).
+ * those whose data is not needed (src/node-do/slot/README.md#recovering-from-a-lost-quorum).
  */
 import {
   type MemberStatus,

@@ -2,7 +2,7 @@
  * The one place where a tenant gets a name (consensus-rules.md 19). Routers keep using a predecessor's group
  * until that group refuses a request, so every predecessor has to be closed first.
  *
- * See docs/decisions/names.md#terms for the terms predecessor, closed and retired.
+ * See src/control/tenants/README.md#terms for the terms predecessor, closed and retired.
  */
 
 import { isCluster } from '../../group/env.ts';

@@ -3,7 +3,7 @@
  * closed, and no round saves it. So it gets a record again: as the holder if its name is free, and otherwise as a deleted
  * tenant, which closes it (consensus-rules.md 19). A tenant whose ID is its name needs none of this, because it counts as implicit.
  *
- * See docs/decisions/names.md#terms for the terms holder, origin and closed.
+ * See src/control/tenants/README.md#terms for the terms holder, origin and closed.
  */
 
 import { jurisdictionOf } from '../../common/placement/jurisdiction.ts';

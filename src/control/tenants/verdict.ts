@@ -1,7 +1,7 @@
 /**
- * Decides what happens to a request whose group is closed (docs/decisions/names.md#finding-a-group).
+ * Decides what happens to a request whose group is closed (src/control/tenants/README.md#finding-a-group).
  *
- * See docs/decisions/names.md#terms for the terms successor, origin and closed.
+ * See src/control/tenants/README.md#terms for the terms successor, origin and closed.
  */
 
 /** A name, or an ID that leads to the tenants with its origin (by-id.ts). */

@@ -8,7 +8,7 @@
  * also left if the router cannot tell whether it misses any.
  *
  * The checks run once a second, which is one tick. A waiter is a request in a lock's queue, which watches for
- * its turn. See docs/decisions/watch.md for the design.
+ * its turn. See src/watch/README.md for the design.
  */
 
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';

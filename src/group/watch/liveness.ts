@@ -1,7 +1,7 @@
 /**
  * The liveness and position of one group's members, as seen by this isolate's watch sockets. All
  * connections to the group share it, so the number of pings and probes does not grow with the
- * number of watches (docs/decisions/watch.md).
+ * number of watches (src/watch/README.md).
  */
 
 import type { MemberPosition } from '../../common/protocol/encoding/watch-protocols.ts';

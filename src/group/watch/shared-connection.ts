@@ -1,6 +1,6 @@
 /**
  * When an isolate has many watch streams with the same tenant and caller, they share sockets to the member
- * (docs/decisions/watch.md). The member still checks each watch on its own.
+ * (src/watch/README.md). The member still checks each watch on its own.
  *
  * On Workers, sockets and timers belong to the request that created them. So only a socket's owner uses it,
  * and other requests pass their messages to the owner through a promise. When the owner's request ends, the

@@ -1,5 +1,5 @@
 /**
- * The tenant's scheduled calls (docs/decisions/scheduled-calls.md). They are records, so snapshots, backups and hashes
+ * The tenant's scheduled calls (src/node-do/scheduled/README.md). They are records, so snapshots, backups and hashes
  * cover them, and no operation on keys reaches them.
  *
  * | Kind | Name | Data |

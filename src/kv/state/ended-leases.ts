@@ -1,4 +1,4 @@
-/** The history's records of fixed leases that have ended (docs/decisions/deadlines.md). */
+/** The history's records of fixed leases that have ended (src/node-do/leases/README.md). */
 
 import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {

@@ -1,5 +1,5 @@
 /**
- * The leases of keys with a TTL (docs/decisions/deadlines.md). They are sorted by ID, and so by deadline.
+ * The leases of keys with a TTL (src/node-do/leases/README.md). They are sorted by ID, and so by deadline.
  *
  * Many leases share a page (page-rows.ts). Changes stay in memory until the progress is saved, because they can be
  * replayed from the log.

@@ -1,6 +1,6 @@
 /**
  * The member metadata that is not in the Raft configuration: URLs, and members that were added but
- * have no slot yet (docs/decisions/membership.md). The leader that proposed the command has checked
+ * have no slot yet (docs/reference/compatibility.md#cluster). The leader that proposed the command has checked
  * everything that depends on the configuration.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';

@@ -1,5 +1,5 @@
 /**
- * Finds the fixed leases that no key has at any readable revision (docs/decisions/deadlines.md). Members
+ * Finds the fixed leases that no key has at any readable revision (src/node-do/leases/README.md). Members
  * remember different former keys of a lease, so the leader runs this search and replicates the result.
  */
 import { fromBinaryString } from '../../common/util/intervals.ts';

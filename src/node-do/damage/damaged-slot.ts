@@ -1,5 +1,5 @@
 /**
- * A slot whose member is damaged (consensus rule 18, docs/decisions/damage.md).
+ * A slot whose member is damaged (consensus rule 18, src/node-do/damage/README.md).
  *
  * The member no longer takes part in its group, and its data stays untouched. The slot redirects
  * routers to the other members, and requests a replacement from the control plane until the group

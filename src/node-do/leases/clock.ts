@@ -1,7 +1,7 @@
 /**
  * Tracks the deadlines of all leases while this member leads. The clock loads its rows in pages
  * when it begins or resumes a term, and then follows the applied entries
- * (docs/decisions/leases.md).
+ * (src/node-do/leases/README.md).
  *
  * Rule 7: a lease that was not renewed in this term expires one TTL after the term began, or after
  * its grant was applied here. So an instance that resumes its term keeps every deadline. Leases get

@@ -1,5 +1,5 @@
 /**
- * The host's part in keys with deadlines (docs/decisions/deadlines.md). The leader sweeps the keys that are
+ * The host's part in keys with deadlines (src/node-do/leases/README.md). The leader sweeps the keys that are
  * due, and a linearizable read waits until those that it could see are deleted (consensus rule 21). Writes
  * need nothing here, because the state machine deletes the overdue keys that they access.
  */

@@ -1,5 +1,5 @@
 /**
- * One member's work on leases (docs/decisions/leases.md). The leader tracks their deadlines,
+ * One member's work on leases (src/node-do/leases/README.md). The leader tracks their deadlines,
  * handles keep-alives and proposes expiries. Every other member runs a watchdog. The clock only
  * triggers a proposal: a lease expires through a log entry.
  */

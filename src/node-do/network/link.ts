@@ -1,6 +1,6 @@
 /**
  * The bandwidth to another machine, and the queue of large messages that share it
- * (docs/decisions/links.md). On a self-hosted node, all tenants share one Link for each other node.
+ * (src/node-do/peers/README.md). On a self-hosted node, all tenants share one Link for each other node.
  *
  * Only large messages are measured and queued. Small ones never wait here.
  */

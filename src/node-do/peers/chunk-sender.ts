@@ -1,5 +1,5 @@
 /**
- * Reads the chunks for snapshot messages (docs/decisions/snapshots.md). The core names a follower
+ * Reads the chunks for snapshot messages (src/node-do/peers/README.md). The core names a follower
  * and the start of its next chunk. Only one such message is in flight at a time, so a message to a
  * distant follower carries several chunks.
  *

@@ -9,7 +9,7 @@
  *
  * Messages that cannot be sent yet wait in the peer's outbox for the next envelope. The core limits
  * their number. Large messages also wait for capacity on the link, and messages without data
- * overtake them (docs/decisions/links.md).
+ * overtake them (src/node-do/peers/README.md).
  *
  * Only a late reply distinguishes a slow peer from a dead one. A few calls are therefore patient:
  * they stay open after their timeout, while the next call is sent beside them.

@@ -43,7 +43,7 @@ export class SlotClient {
 
   /**
    * Announces the current and future members to the founding slots. A group may leave all founding
-   * slots, which then have no other way to find it (docs/decisions/membership.md). Returns false if
+   * slots, which then have no other way to find it (src/node-do/slot/README.md). Returns false if
    * too few of them confirm.
    */
   async announceMembers({ voters, learners }: MembershipTarget): Promise<boolean> {

@@ -1,5 +1,5 @@
 /**
- * Wakes a member for the tenant's scheduled calls, and notices their problems (docs/decisions/scheduled-calls.md).
+ * Wakes a member for the tenant's scheduled calls, and notices their problems (src/node-do/scheduled/README.md).
  *
  * While its state has a call that may run, every voter has an alarm (consensus rule 27). The leader's is for the first
  * call. The others check the leader a few seconds later, and then at growing intervals, until a commit has removed that call.

@@ -1,5 +1,5 @@
 /**
- * etcd's maintenance service, except for its commands (docs/decisions/maintenance.md). Some
+ * etcd's maintenance service, except for its commands (src/node-do/upkeep/README.md). Some
  * requests are served by the member that receives them, whether or not it leads, because an
  * operator needs the state of a member that lags or has no leader.
  */

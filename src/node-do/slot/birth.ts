@@ -1,6 +1,6 @@
 /**
  * Interprets the responses of the founding slots: where the tenant's group is, or which members may
- * create one (docs/decisions/membership.md, consensus rule 2).
+ * create one (src/node-do/slot/README.md, consensus rule 2).
  */
 import { create } from '@bufbuild/protobuf';
 import { type MemberReply, Redirect_Reason } from '../../common/gen/member_pb.js';
@@ -22,7 +22,7 @@ import { failure, redirect } from '../service/replies.ts';
 /**
  * Returns where the group is, if any slot knows. A member's response takes precedence over a
  * tombstone. A replaced group is ignored, because its members may not know of the replacement
- * (docs/decisions/membership.md).
+ * (src/node-do/slot/README.md).
  */
 export function knownGroup(responses: readonly (BirthAnswer | null)[]): Tombstone | null {
   const records = responses.flatMap((response) =>

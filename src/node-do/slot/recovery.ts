@@ -1,5 +1,5 @@
 /**
- * Manual recovery of a group that has permanently lost its quorum (docs/decisions/membership.md).
+ * Manual recovery of a group that has permanently lost its quorum (src/node-do/slot/README.md).
  * One member continues alone, and the others abandon the old group for the new one. A tenant must
  * have only one group, so each member first queries the other slots.
  */

@@ -27,7 +27,7 @@ const firstCheckMs = 60_000;
 /** Longer than a query's timeout. */
 const givenUpCheckMs = 5_000;
 const checkMaxMs = 86_400_000;
-/** A member that is unreachable for longer keeps its data (docs/decisions/membership.md). */
+/** A member that is unreachable for longer keeps its data (src/control/members/README.md). */
 export const abandonAfterMs = 30 * 86_400_000;
 
 interface RemovedMember {

@@ -1,6 +1,6 @@
 /**
  * Measures this member's commits. A leader whose commits stay slow hands over if a majority of the
- * voters is clearly faster (docs/decisions/core.md).
+ * voters is clearly faster (src/node-do/peers/README.md).
  */
 import { slowCommitMs } from '../../common/protocol/limits.ts';
 import type { MemberId } from '../../raft/types.ts';

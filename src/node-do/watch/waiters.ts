@@ -1,5 +1,5 @@
 /**
- * Removes a lock's waiter from the queue when its socket closes (docs/decisions/leases.md). The router
+ * Removes a lock's waiter from the queue when its socket closes (src/router/locks/README.md). The router
  * cannot do that, because a Worker's request that is canceled runs no more code.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';

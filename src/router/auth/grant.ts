@@ -1,5 +1,5 @@
 /**
- * The grants with which an application limits a caller of `tenantServiceAt` (docs/decisions/auth.md#grants). A grant
+ * The grants with which an application limits a caller of `tenantServiceAt` (src/router/auth/README.md#grants). A grant
  * becomes an identity like a JWT's, which the members enforce.
  */
 import * as v from 'valibot';

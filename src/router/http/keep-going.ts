@@ -1,6 +1,6 @@
 /**
  * Keeps a request's work alive after its client has disconnected. The code that awaits the work may call a member
- * next, and a request that ends in that tick can stop the member's timers (docs/decisions/host.md).
+ * next, and a request that ends in that tick can stop the member's timers (src/node-do/README.md).
  * So the request waits for a zero-delay timer before it ends.
  */
 import { preferenceIn } from '../../common/protocol/encoding/prefer.ts';

@@ -1,4 +1,4 @@
-/** How the leader runs scheduled calls, and what happens when they fail (docs/decisions/scheduled-calls.md). */
+/** How the leader runs scheduled calls, and what happens when they fail (src/node-do/scheduled/README.md). */
 import { expect } from 'vitest';
 import { NonRetryableError, type TaskContext } from '../../../client/index.ts';
 import { kinds } from '../../../src/kv/state/records.ts';

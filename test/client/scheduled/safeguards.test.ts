@@ -1,4 +1,4 @@
-/** Safeguards of scheduled calls that matter only in rare situations (docs/decisions/scheduled-calls.md). */
+/** Safeguards of scheduled calls that matter only in rare situations (src/node-do/scheduled/README.md). */
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import { IncrementsSchema } from '../../../src/common/gen/increment_pb.js';

@@ -1,4 +1,4 @@
-/** A rush of transactions on a server that the rush itself makes slow (docs/decisions/turns.md). */
+/** A rush of transactions on a server that the rush itself makes slow (client/transaction/README.md). */
 import { expect } from 'vitest';
 import { all, type VirtualTenant, virtual } from './virtual.ts';
 

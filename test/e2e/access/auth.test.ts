@@ -162,7 +162,7 @@ it("a watch survives a member's crash, and is closed when its user loses permiss
 const guessCount = Number(process.env.GUESSES ?? 300);
 const guessesAtOnce = 300;
 /**
- * The rate limit's burst and refill interval (docs/decisions/auth.md), plus slack for attempts that
+ * The rate limit's burst and refill interval (src/router/auth/README.md), plus slack for attempts that
  * are already in flight.
  */
 const allowed = { atOnce: 5, everyMs: 2_000, slack: 50 };

@@ -70,8 +70,8 @@ describe('the documentation', () => {
     expect(broken).toEqual([]);
   });
 
-  it('names only functions that exist in the given files, in architecture.md', () => {
-    const page = read('docs/contribute/architecture.md');
+  it('names only functions that exist in the given files, in the maps of the code', () => {
+    const page = read('docs/contribute/architecture.md') + read('src/README.md');
     const rows = [...page.matchAll(/^\|[^|]+\| (`[^|]+`) \| `([^`|]+)` \|$/gm)];
     const steps = [...page.matchAll(/`(\w+)`\s+\(`([\w/.-]+\.ts)`\)/g)];
     const wrong = [...rows, ...steps].flatMap(([, names = '', path = '']) => {

@@ -192,7 +192,7 @@ export class Checks {
     this.newestCommitted = { index, configuration: payload.configuration };
   }
 
-  /** An idle leader has brought every responsive follower up to date (docs/decisions/core.md). */
+  /** An idle leader has brought every responsive follower up to date (src/raft/README.md). */
   private checkIdle({ core, id }: Instance): void {
     const state = stateOf(core);
     if (state.role.type !== 'leader' || !state.role.awake || core.nextDeadline() !== null) return;

@@ -32,7 +32,7 @@ test('a timed-out call does not release the lock that its retry holds', async ()
   group.busyWith = 'command';
   await delay(40);
   group.busyWith = undefined;
-  // The client has timed out too, and retries with the same lease, as docs/decisions/leases.md
+  // The client has timed out too, and retries with the same lease, as src/router/locks/README.md
   // describes.
   const second = lock(0xbn, '5S');
   await delay(10);

@@ -263,7 +263,7 @@ export class Faults {
 
   /**
    * Two founding slots know of the group before it leaves any of them, so one may lose its storage
-   * between two membership changes (docs/decisions/membership.md). There is no guarantee if others
+   * between two membership changes (src/node-do/slot/README.md). There is no guarantee if others
    * have lost theirs too.
    */
   private isLastToKnow(number: number): boolean {

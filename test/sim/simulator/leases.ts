@@ -1,5 +1,5 @@
 /**
- * The simulated clients' leases and their guarantees (docs/decisions/leases.md).
+ * The simulated clients' leases and their guarantees (src/node-do/leases/README.md).
  *
  * A lease never expires early. Its TTL plus the skew allowance must pass between its start and the
  * time at which a committed expiry was appended to a log, less any forward jumps of clocks. The

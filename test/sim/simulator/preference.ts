@@ -1,4 +1,4 @@
-/** Checks that the host's preferred leader takes over (docs/decisions/membership.md, Leading). */
+/** Checks that the host's preferred leader takes over (src/control/members/README.md#leadership). */
 import { slotOf } from '../../../src/node-do/ids.ts';
 import type { Client } from './clients.ts';
 import { becomesIdle, writeSomething, writeWithinMs } from './requirements.ts';
@@ -11,7 +11,7 @@ import type { Simulation } from './simulation.ts';
 const offerWithinMs = 30_000;
 
 /**
- * A leader hands over to a better-ranked voter once per instance (docs/decisions/membership.md).
+ * A leader hands over to a better-ranked voter once per instance (src/control/members/README.md).
  * After a restart with all members healthy, the best-ranked voter therefore leads soon.
  */
 export function preferredLeads(simulation: Simulation, client: Client): boolean {

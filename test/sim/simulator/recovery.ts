@@ -1,6 +1,6 @@
 /**
  * A permanently lost quorum, and the command that starts a new group from one survivor
- * (docs/decisions/membership.md). Storages are wiped or slots stay down, and then an operator
+ * (src/node-do/slot/README.md). Storages are wiped or slots stay down, and then an operator
  * retries the command at the survivor until it succeeds.
  */
 
@@ -215,7 +215,7 @@ export class Recovery {
   /**
    * Founding slots have to know of a group before it changes. A leftover member of the old group
    * stores nothing about the new one, until it is instructed to abandon the old one
-   * (docs/decisions/membership.md).
+   * (src/node-do/slot/README.md).
    */
   get mayGrow(): boolean {
     const left = [...this.simulation.groups.first.shadows.values()]

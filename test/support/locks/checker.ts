@@ -3,7 +3,7 @@
  * decreased. It replays the history of the lock's keys and of the register in revision order, and
  * compares it with the clients' responses.
  *
- * The key with the lowest create revision is the holder's (docs/decisions/leases.md), and that
+ * The key with the lowest create revision is the holder's (src/router/locks/README.md), and that
  * revision is the token. Each write to the register has a unique value that starts with its token
  * (`registerValue`), so a write of unknown outcome can be checked too: if it is in the history, its
  * client must have held the lock.

@@ -10,7 +10,7 @@ import type { Socket } from 'node:net';
  */
 export type FileUse = 'lasting' | 'brief' | 'vital';
 
-/** Keeps clients from using up the open files of workerd and of this process (docs/decisions/overload.md). */
+/** Keeps clients from using up the open files of workerd and of this process (self-hosted/worker/routing/README.md). */
 export interface FileLimit {
   /** Whether only the reserve is left. A vital connection must then close after its response, because others wait for it. */
   readonly isFull: boolean;

@@ -1,6 +1,6 @@
 /**
  * Serves KV.Range with responses as large as etcd's. If the service refuses a range because of its
- * size, the bridge reads it in pages and sends them as one message (docs/decisions/bridge.md).
+ * size, the bridge reads it in pages and sends them as one message (etcd/node/bridge/README.md).
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import {

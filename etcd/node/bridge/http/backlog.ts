@@ -1,5 +1,5 @@
 /**
- * Keeps a flood of small requests in this process (docs/decisions/overload.md). In the router's socket, they would
+ * Keeps a flood of small requests in this process (self-hosted/worker/routing/README.md). In the router's socket, they would
  * queue where no deadline runs, and be served after their clients have left.
  *
  * A request is refused before its own timeout only if its caller is flooding, which means that another of the caller's

@@ -1,5 +1,5 @@
 /**
- * Combines unary calls into one request to the service (docs/decisions/router.md). A single call is
+ * Combines unary calls into one request to the service (etcd/node/bridge/README.md). A single call is
  * sent at once. While requests are in flight, new calls wait briefly and are sent together.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Sends requests to the service: unary calls with protobuf bodies over keep-alive connections,
- * streams of frames, and WebSockets (docs/decisions/bridge.md).
+ * streams of frames, and WebSockets (etcd/node/bridge/README.md).
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { errors } from 'undici';

@@ -1,5 +1,5 @@
 /**
- * Rebuilds a cluster that has lost a majority of its nodes (docs/decisions/membership.md).
+ * Rebuilds a cluster that has lost a majority of its nodes (src/node-do/slot/README.md).
  *
  * 1. `beginRebuild` drops the silent nodes from the list, and marks the list. From then on the survivors
  *    reject those nodes, and create no groups.

@@ -1,5 +1,5 @@
 /**
- * Keeps a self-hosted router from starting more work than the nodes can finish (docs/decisions/overload.md).
+ * Keeps a self-hosted router from starting more work than the nodes can finish (self-hosted/worker/routing/README.md).
  *
  * A request needs a seat in the lane of its leader's node. If none is free, it waits, and the least busy tenant
  * gets the next one. It is refused when its time is nearly up, or earlier once requests have run out of time

@@ -1,6 +1,6 @@
 /**
  * A lane limits how much work a router has in progress on one node, by the load of that node and of its own. The work
- * is counted in seats. A seat admits one request, or several small ones (docs/decisions/overload.md).
+ * is counted in seats. A seat admits one request, or several small ones (self-hosted/worker/routing/README.md).
  */
 import { type LoadReport, nodeLoad } from '../../../common/node-load.ts';
 import { isSilent } from '../../../common/nodes.ts';

@@ -1,5 +1,5 @@
 /**
- * The protobuf form of /v3 beside JSON (docs/decisions/bridge.md): its content type, and for
+ * The protobuf form of /v3 beside JSON (etcd/node/bridge/README.md): its content type, and for
  * streams gRPC's frames: a byte of flags, four bytes of length, the message.
  */
 export const protobufType = 'application/protobuf';

@@ -1,5 +1,5 @@
 /**
- * The frames between the shared port's relay and its own router (docs/decisions/bridge.md). A frame is a list of
+ * The frames between the shared port's relay and its own router (etcd/node/bridge/README.md). A frame is a list of
  * messages: the list's length, the list as JSON, and then the binary bodies.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Decides which calls may be batched with others (docs/decisions/router.md): those whose response
+ * Decides which calls may be batched with others (src/group/README.md): those whose response
  * has a bounded size and takes a bounded time, regardless of the store's contents.
  */
 

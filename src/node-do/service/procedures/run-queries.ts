@@ -1,5 +1,5 @@
 /**
- * The two ways in which a run of a procedure queries a table (docs/decisions/queries.md#procedures). An ordinary run
+ * The two ways in which a run of a procedure queries a table (src/kv/tables/README.md#procedures). An ordinary run
  * never pauses, so its queries must be short. A run on a snapshot sends each query to the member, and waits for it.
  */
 import { create, fromBinary } from '@bufbuild/protobuf';

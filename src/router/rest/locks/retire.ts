@@ -1,6 +1,6 @@
 /**
  * Keeps a delayed request from taking a lock or claim that its client has given up
- * (docs/decisions/leases.md#late-requests). The stored response of an empty transaction marks the ID as retired.
+ * (src/router/locks/README.md#late-requests). The stored response of an empty transaction marks the ID as retired.
  */
 
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
