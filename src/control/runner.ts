@@ -233,11 +233,12 @@ async function load(context: ControlContext, key: string): Promise<LoadedJob | u
 function commitOutcome(
   context: ControlContext,
   key: string,
-  outcome: JobOutcome,
+  given: JobOutcome,
 ): Promise<string | undefined> {
   return retryOnConflict(async () => {
     const stored = await load(context, key);
     if (stored === undefined) return undefined;
+    const outcome = await unlessOutdated(context, given);
     const { job, row, isOrphan } = stored;
     const next = isOrphan ? undefined : await reschedule(context, stored, outcome);
     const put = [...(next?.put ?? []), ...(outcome.writes?.put ?? [])];
@@ -246,12 +247,20 @@ function commitOutcome(
       unchanged: [
         ...[row, job.state].map((entry) => [entry.key, entry.modRevision] as const),
         ...(next && next.key !== key ? [[next.key, 0n] as const] : []),
+        ...(outcome.unchanged ?? []),
       ],
       put,
       drop: drop.filter((entry) => !put.some(([written]) => written === entry)),
     });
     return next?.key;
   });
+}
+
+async function unlessOutdated(context: ControlContext, outcome: JobOutcome): Promise<JobOutcome> {
+  for (const [key, modRevision] of outcome.unchanged ?? [])
+    if (((await readRow(context, key))?.modRevision ?? 0n) !== modRevision)
+      return { status: 'continue', atMs: dateMs(), keepsError: true };
+  return outcome;
 }
 
 /** The rows of the job's next step, if the outcome calls for one. */

@@ -4,7 +4,7 @@
  * and faults.
  */
 
-import { create } from '@bufbuild/protobuf';
+import { create, toBinary } from '@bufbuild/protobuf';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { StorageError } from '../../src/backup/files.ts';
 import { framesOf } from '../../src/backup/format.ts';
@@ -12,8 +12,10 @@ import { contentOf } from '../../src/backup/parts.ts';
 import { R2Files } from '../../src/backup/r2.ts';
 import { backupsIn, ownerOf } from '../../src/backup/saved.ts';
 import { BackupCloseSchema } from '../../src/common/gen/backup_pb.js';
+import { MemberRequestSchema } from '../../src/common/gen/member_pb.js';
 import { steadyMs } from '../../src/common/runtime/clock.ts';
-import { scheduleBackups } from '../../src/control/backups/round.ts';
+import { readRequest } from '../../src/control/backups/retention.ts';
+import { advanceRound, scheduleBackups } from '../../src/control/backups/round.ts';
 import { commit, readRows } from '../../src/control/registry.ts';
 import { runDueJobs } from '../../src/control/runner.ts';
 import { reportUsage } from '../../src/control/usage/reports.ts';
@@ -135,7 +137,7 @@ test('POST /admin/backups starts the next round early, but leaves a running roun
   expect(waiting).toEqual({
     every: '1h',
     keep: null,
-    destination: 'the bucket BACKUPS',
+    destination: 'the bucket QUORATE_BACKUPS',
     next_round_at: expect.stringMatching(/:00:00/),
   });
 

@@ -20,7 +20,7 @@ import { parseOrLog, parseRow } from '../parse-row.ts';
 import { type ControlContext, readRow, withPrefetched } from '../registry.ts';
 import { type Destination, destinationFor, scheduleOf } from './storage.ts';
 
-const requestKey = 'backup-request';
+export const requestKey = 'backup-request';
 
 const requestSchema = v.object({
   atMs: v.number(),

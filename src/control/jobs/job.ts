@@ -48,7 +48,11 @@ export interface Reconciler {
 }
 
 /** `state` replaces the text of the job's state. `writes` are committed together with the outcome. */
-export type JobOutcome = { readonly writes?: Pick<RegistryChange, 'put' | 'drop'> } & (
+export type JobOutcome = {
+  readonly writes?: Pick<RegistryChange, 'put' | 'drop'>;
+  /** Rows that the outcome depends on. If one of them has changed by its commit, the step is repeated instead. */
+  readonly unchanged?: RegistryChange['unchanged'];
+} & (
   | { readonly status: 'done' }
   | {
       readonly status: 'continue';
