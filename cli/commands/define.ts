@@ -6,6 +6,7 @@ import { defineCheck } from './check.ts';
 import { defineCompletion } from './completion.ts';
 import { defineKeyCommands } from './define-keys.ts';
 import { defineLogin } from './login.ts';
+import { defineNodes } from './nodes.ts';
 import { defineRegistry } from './registry.ts';
 import { defineScheduled } from './scheduled.ts';
 import { defineService } from './service.ts';
@@ -27,6 +28,7 @@ export function defineClient(program: Command, etcd: EtcdCommands): void {
   defineApply(program);
   defineJobs(program);
   defineRegistry(program);
+  defineNodes(program);
   defineCheck(program);
   defineLogin(program.commandsGroup('Setup:').helpCommand(true));
   defineCompletion(program);

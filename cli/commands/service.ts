@@ -1,6 +1,6 @@
 /**
- * `quorate status`, `members`, `tokens`, `snapshot` and `restore`: the commands for a tenant's
- * owner.
+ * `quorate status`, `members`, `tokens`, `compact`, `snapshot` and `restore`: the commands for a
+ * tenant's owner.
  */
 
 import { fromBinary } from '@bufbuild/protobuf';
@@ -9,9 +9,11 @@ import type { Command } from 'commander';
 import { inPath } from '../../client/keys/item.ts';
 import { SealedClaimsSchema } from '../../src/common/gen/tenant_pb.js';
 import type { V1 } from '../../src/common/protocol/responses/v1.ts';
+import { defineCompact } from './compact.ts';
 import { type Connection, withConnection } from './connection.ts';
 import { repeated } from './flags.ts';
-import { memberTable, print, table } from './output.ts';
+import { defineMembers } from './members.ts';
+import { print, table } from './output.ts';
 import { adminEndpoint, type Endpoint, requestJson } from './requests.ts';
 import { defineAction } from './run.ts';
 import type { EtcdFiles } from './snapshots/etcd-files.ts';
@@ -23,50 +25,9 @@ export function defineService(program: Command, etcdFiles: EtcdFiles): void {
   defineStatus(program);
   defineMembers(program);
   defineTokens(program);
+  defineCompact(program);
   defineSnapshot(program, etcdFiles);
   defineRestore(program, etcdFiles);
-}
-
-function defineMembers(program: Command): void {
-  const members = program
-    .command('members')
-    .description('list or change the members of the tenant’s Raft group');
-  withConnection(members);
-  defineAction(
-    members
-      .command('list', { isDefault: true })
-      .description('list the members and their replication lag'),
-    'quorate members',
-    async (connection) => {
-      const report = await requestJson<V1['members']>(connection, 'GET', '/v1/members');
-      print(
-        connection.isJson,
-        report,
-        memberTable(report.members, ['role', 'lag_entries', 'error']),
-      );
-    },
-  );
-  defineAction(
-    members
-      .command('set <voters> [learners]')
-      .description('set the voters and the learners, each as comma-separated member IDs'),
-    'quorate members set 1,2,3 4',
-    async (connection, voters: string, learners: string | undefined) => {
-      const memberIds = (list = '') =>
-        list
-          .split(/[\s,]+/)
-          .filter(Boolean)
-          .map(memberId);
-      const body = { voters: memberIds(voters), learners: memberIds(learners) };
-      const report = await requestJson(connection, 'PUT', '/v1/members', body);
-      print(connection.isJson, report, table([report], ['voters', 'learners']));
-    },
-  );
-}
-
-function memberId(text: string): number {
-  if (/^\d+$/.test(text)) return Number(text);
-  throw new Error(`${text} is not a member ID; list the IDs like 1,2,3`);
 }
 
 const tokenFields = ['id', 'name', 'scope', 'prefixes', 'expires_at'];

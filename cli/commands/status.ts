@@ -3,10 +3,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { QuorateError } from '../../client/index.ts';
+import { systemTenant } from '../../src/common/protocol/member.ts';
 import type { V1 } from '../../src/common/protocol/responses/v1.ts';
-import type { Connection } from './connection.ts';
+import { type Connection, selectedTenant } from './connection.ts';
 import { memberTable, print, table } from './output.ts';
-import { adminTimeoutMs, type Json, requestJson, warnOfMoves } from './requests.ts';
+import { adminEndpoint, adminTimeoutMs, type Json, requestJson, warnOfMoves } from './requests.ts';
 import { warnOfRestore } from './restore-all.ts';
 import { defineAction } from './run.ts';
 
@@ -60,11 +61,14 @@ export function defineStatus(program: Command): void {
         }
       }
       if (!status.members.some(({ born }) => born)) await warnOfRestore(connection);
-      else if (!fault) await warnOfMoves(connection);
+      else if (!fault && !isRegistry(connection)) await warnOfMoves(connection);
       if (fault) throw fault;
     },
   );
 }
+
+/** The registry serves only the routes that repair it. */
+const isRegistry = (connection: Connection) => selectedTenant(connection) === systemTenant;
 
 function describeSlowness({ place, slow, commitMs }: Json): string[] {
   if (slow === 'disk') return [`Member ${place} has a slow disk: a commit takes ${commitMs} ms.`];
@@ -72,7 +76,7 @@ function describeSlowness({ place, slow, commitMs }: Json): string[] {
 }
 
 /** A group without a leader returns an error that includes its members' status. */
-async function statusOf(
+export async function statusOf(
   connection: Connection,
 ): Promise<{ status: { members: Json[] }; fault?: QuorateError }> {
   try {
@@ -89,7 +93,8 @@ export async function nodesOf(
   absent: readonly number[],
 ): Promise<V1['nodes'] | null> {
   try {
-    return await requestJson<V1['nodes']>(connection, 'GET', '/v1/nodes');
+    const endpoint = isRegistry(connection) ? adminEndpoint(connection) : connection;
+    return await requestJson<V1['nodes']>(endpoint, 'GET', '/v1/nodes');
   } catch (error) {
     if (error instanceof QuorateError && absent.includes(error.status)) return null;
     throw error;
@@ -133,7 +138,7 @@ async function readiness(connection: Connection): Promise<Report | string> {
 
 function describeRisk({ risk, only_tenant }: V1['nodes']): string {
   const scope = only_tenant
-    ? ` Only the tenant ${only_tenant} was checked; use API_TOKEN to check all tenants.`
+    ? ` Only the tenant ${only_tenant} was checked; use QUORATE_API_TOKEN to check all tenants.`
     : '';
   if (risk !== null) return `Do not stop a node: ${risk}.${scope}`;
   return only_tenant ? `The tenant is ready.${scope}` : 'It is safe to stop any one node.';

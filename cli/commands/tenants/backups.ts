@@ -52,15 +52,19 @@ async function afterCreation(connection: Connection, listed: Tenant): Promise<Te
   return [tenant];
 }
 
+const backupHelp = `
+The destination is a directory, or s3://bucket/prefix with the QUORATE_AWS_* variables.
+To encrypt the backups, set QUORATE_BACKUP_KEYS. The command reads these from its own environment.
+
+Each backup is a full one. The registry and the tokens are not saved, so a disaster recovery from these
+backups needs --without-registry. The command exits with 4 if a tenant was not saved.`;
+
 export function defineBackup(tenants: Command): void {
   defineAction(
     tenants
       .command('backup <destination>')
       .description('back up each tenant that has changed since its last backup')
-      .addHelpText(
-        'after',
-        '\nThe destination is a directory, or s3://bucket/prefix with the AWS_* variables.\nTo encrypt the backups, set QUORATE_BACKUP_KEYS.',
-      )
+      .addHelpText('after', backupHelp)
       .option(
         '--keep <rule>',
         'backups to keep, like "24 hourly, 7 daily"; the others are deleted, unless the service has marked them to be kept',
@@ -89,6 +93,38 @@ export function defineBackup(tenants: Command): void {
   );
 }
 
+const pollMs = 1_000;
+
+/** Starts a round of backups, and waits for it. Returns false if the round has failed, or if --timeout has passed. */
+async function backUpNow(connection: Connection): Promise<boolean> {
+  const untilMs = performance.now() + (connection.timeoutMs ?? Number.POSITIVE_INFINITY);
+  await requestJson({ ...adminEndpoint(connection), waits: true }, 'POST', '/admin/backups');
+  console.error('Waiting for a round of backups, which continues if you interrupt this command.');
+  while (performance.now() < untilMs) {
+    await sleep(pollMs);
+    if ((await backupStatusOf(connection)).schedule?.next_round_at) return true;
+    const jobs = await listAll(connection, '/admin/jobs', { failing: '1' });
+    const failing = jobs.find(({ kind }) => kind === 'backups');
+    if (!failing) continue;
+    warn(`${failing.error}. The service keeps trying.`);
+    break;
+  }
+  return false;
+}
+
+interface BackupsFlags {
+  readonly check?: true;
+  readonly now?: true;
+}
+
+const backupsHelp = `
+The column "owner" shows "former" for a backup of a deleted tenant, or of an earlier tenant with this
+name, which may hold another customer's data. It shows "same_origin" for one from before the tenant
+was restored in place or emptied.
+
+--check reads the backups for at most 30 seconds, newest first. It exits with 4 if one is damaged, or
+if the newest was not verified. --now exits with 4 if a tenant was not saved, or after --timeout.`;
+
 export function defineBackups(tenants: Command): void {
   defineAction(
     tenants
@@ -97,10 +133,13 @@ export function defineBackups(tenants: Command): void {
       .option(
         '--check',
         'verify the backups by reading them, and show their keys (requires a tenant name)',
-      ),
+      )
+      .option('--now', 'first back up every tenant that has changed, and wait for that')
+      .addHelpText('after', backupsHelp),
     'quorate tenants backups acme --check',
-    async (connection, name: string | undefined, { check }: { check?: true }) => {
+    async (connection, name: string | undefined, { check, now }: BackupsFlags) => {
       if (name === '') warn('the name is empty, so all tenants are listed');
+      const isSaved = !now || (await backUpNow(connection));
       const filter = { ...(name && { tenant: name }), ...(check && { check: '1' }) };
       const items = await listAll(connection, '/admin/backups', filter);
       const fields = [
@@ -130,7 +169,8 @@ export function defineBackups(tenants: Command): void {
         if (isFromFuture({ atMs: Date.parse(String(taken_at)) }, dateMs()))
           warn(futureWarning(String(backup)));
       reportStatus(status);
-      return check ? reportChecked(items) : 0;
+      const code = check ? reportChecked(items) : 0;
+      return isSaved && !(now && items.some(({ fault }) => fault)) ? code : 4;
     },
   );
 }

@@ -4,6 +4,8 @@ import { adminEndpoint, type Json } from '../requests.ts';
 import { waitUntilSettled } from '../settled.ts';
 
 export const tenantFields = ['name', 'state', 'size', 'regions', 'labels', 'created_at'];
+/** The ID is what the application must save. It comes last, so that scripts find the other columns where they were. */
+export const createdFields = [...tenantFields, 'id'];
 
 /** The further columns appear only if a tenant has them. */
 export const fieldsOf = (tenants: readonly Json[]) => [
@@ -19,6 +21,6 @@ export const fieldsOf = (tenants: readonly Json[]) => [
  */
 export async function printSettled(connection: Connection, initial: Json, shortfall: string) {
   const { tenant, code } = await waitUntilSettled(adminEndpoint(connection), initial, shortfall);
-  print(connection.isJson, tenant, table([tenant], fieldsOf([tenant])));
+  print(connection.isJson, tenant, table([tenant], [...fieldsOf([tenant]), 'id']));
   return code;
 }

@@ -9,7 +9,7 @@ import { print, table } from '../output.ts';
 import { adminEndpoint, adminTimeoutMs, type Json, requestJson, tenantPath } from '../requests.ts';
 import { defineAction } from '../run.ts';
 
-import { printSettled, tenantFields } from './print.ts';
+import { createdFields, printSettled, tenantFields } from './print.ts';
 
 /** The flags that `create` and `update` share. */
 interface Settings extends Json {
@@ -100,7 +100,7 @@ async function createNew(connection: Connection, name: string, body: object): Pr
 export function defineCreate(tenants: Command): void {
   defineAction(
     withSettings(tenants.command('create <name>'))
-      .description('create a tenant; fails if it exists')
+      .description('create a tenant, and print it with the ID to save; fails if it exists')
       .option(
         '--region, --regions <list>',
         'a region for each member, like weur,eeur,enam; the leader runs in the first one',
@@ -127,7 +127,7 @@ export function defineCreate(tenants: Command): void {
         : await createNew(connection, name, body);
       if (setsReads(flags)) return printWithReads(connection, tenant);
       if (typeof tenant.warning === 'string') warn(tenant.warning);
-      print(connection.isJson, tenant, table([tenant], tenantFields));
+      print(connection.isJson, tenant, table([tenant], createdFields));
       return 0;
     },
   );
