@@ -106,14 +106,14 @@ export function SignIn({ tenant, isConsole = false }: SignInProps): JSX.Element 
           <h1>Sign in as an operator</h1>
           {isDevServer ? (
             <p class="lead">
-              Enter the token that npm start printed, or the API_TOKEN that you set.
+              Enter the token that npm start printed, or the QUORATE_API_TOKEN that you set.
             </p>
           ) : (
             <p class="lead">
-              Enter an operator token or the deployment’s API_TOKEN (QUORATE_API_TOKEN in your own
-              Worker). If the deployment has none yet,{' '}
+              Enter an operator token or the deployment’s QUORATE_API_TOKEN. If the deployment has
+              none yet,{' '}
               <a class="link" href="../docs/#/access/">
-                set API_TOKEN
+                set QUORATE_API_TOKEN
               </a>{' '}
               first.
             </p>
@@ -122,7 +122,7 @@ export function SignIn({ tenant, isConsole = false }: SignInProps): JSX.Element 
       ) : (
         <>
           <h1>Sign in to {tenant === defaultTenant ? 'Quorate' : tenant}</h1>
-          <p class="lead">Enter the tenant’s API token or the deployment’s API_TOKEN.</p>
+          <p class="lead">Enter the tenant’s API token or the deployment’s QUORATE_API_TOKEN.</p>
         </>
       )}
       <form

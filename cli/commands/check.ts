@@ -41,7 +41,7 @@ export function defineCheck(program: Command): void {
       )
       .option(
         '--drill',
-        'run --deep on a scratch tenant, crash its leader, and cut off each region or node (requires API_TOKEN)',
+        'run --deep on a scratch tenant, crash its leader, and cut off each region or node (requires QUORATE_API_TOKEN)',
       )
       .addHelpText(
         'after',

@@ -40,7 +40,7 @@ export function defineRegistry(program: Command): void {
     registry
       .command('move')
       .description(
-        "start moving the registry to other regions (requires the deployment's API_TOKEN)",
+        "start moving the registry to other regions (requires the deployment's QUORATE_API_TOKEN)",
       )
       .requiredOption(
         '--regions <list>',

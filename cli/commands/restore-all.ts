@@ -245,7 +245,7 @@ export function reportStatus(status: Admin['backupStatus'] | null): void {
   for (const warning of status?.warnings ?? []) warn(warning);
   if (status?.scheduled === false)
     warn(
-      'Scheduled backups are off. To turn them on, set BACKUP_EVERY on every server, or QUORATE_BACKUP_EVERY in your own Worker.',
+      'Scheduled backups are off. To turn them on, set QUORATE_BACKUP_EVERY in your Worker, or on every server.',
     );
   if (status?.started_empty)
     warn(

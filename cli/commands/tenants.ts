@@ -36,7 +36,9 @@ export function defineJobs(program: Command): void {
 export function defineTenants(program: Command): void {
   const tenants = program
     .command('tenants')
-    .description("manage tenants (requires the deployment's API_TOKEN or an operator token)");
+    .description(
+      "manage tenants (requires the deployment's QUORATE_API_TOKEN or an operator token)",
+    );
   // Whoever passes --tenant expects that the command exports or changes only that tenant.
   withConnection(tenants).hook('preAction', (_tenants, command) => {
     const { tenant } = flagsOf(command);

@@ -4,6 +4,7 @@ import { kindOf } from '../../src/backup/destination.ts';
 import { reasonOf } from '../../src/backup/files.ts';
 import { S3Files, type S3Variables, s3Variables } from '../../src/backup/s3.ts';
 import { authoritiesIn, extraAuthorities } from './certificates.ts';
+import { givenName } from './environment.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -29,7 +30,7 @@ export function backupSettings(env: Environment): BackupSettings | null {
   if (!to) {
     if (!every && !keep) return null;
     throw new Error(
-      'BACKUP_EVERY and BACKUP_KEEP require BACKUP_TO: a directory, or s3://bucket/prefix',
+      'QUORATE_BACKUP_EVERY and QUORATE_BACKUP_KEEP require QUORATE_BACKUP_TO: a directory, or s3://bucket/prefix',
     );
   }
   const variables = { BACKUP_EVERY: every, BACKUP_KEEP: keep, BACKUP_TO: to };
@@ -45,7 +46,7 @@ export function backupSettings(env: Environment): BackupSettings | null {
     }
     new S3Files(to, env as S3Variables); // Throws if a variable is missing.
   } catch (error) {
-    throw new Error(`BACKUP_TO: ${reasonOf(error)}`);
+    throw new Error(`${givenName(env, 'BACKUP_TO')}: ${reasonOf(error)}`);
   }
   const secrets = [...ownSecrets, ...s3Variables.filter((name) => env[name])];
   return { variables, secrets, directory: null, authorities: bucketAuthorities(env) };

@@ -26,6 +26,10 @@ export const prefixableNames = [
   ...['OTEL_EXPORTER_OTLP_PROTOCOL', 'OTEL_SDK_DISABLED'],
 ];
 
+/** The name under which the user has set a variable, for a message about its value. */
+export const givenName = (env: Readonly<NodeJS.Dict<string>>, name: string): string =>
+  env[`QUORATE_${name}`] && prefixableNames.includes(name) ? `QUORATE_${name}` : name;
+
 /** Returns the variables that `env` has with the prefix QUORATE_, by their short names. Throws if two spellings differ. */
 export function prefixedVariables(
   env: NodeJS.Dict<string>,

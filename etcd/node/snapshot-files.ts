@@ -103,7 +103,7 @@ function* warningsOf(snapshot: EtcdSnapshot): Generator<string> {
     yield 'etcd had raised a NOSPACE alarm, which is not restored';
   const { quotaBytes } = configOf();
   if (snapshot.historyBytes > quotaBytes)
-    yield `the data exceeds the default quota of ${sizeOf(quotaBytes)}, so the tenant may refuse writes until you raise QUOTA_BYTES or compact the history`;
+    yield `the data exceeds the default quota of ${sizeOf(quotaBytes)}, so the tenant may refuse writes until you raise QUORATE_QUOTA_BYTES or compact the history`;
   const names = lockedOutUsers(snapshot).map(({ name }) => inOneLine(name));
   if (names.length > 0)
     yield `these users need a new password, because their hash is missing or has a bcrypt cost above ${bcryptCostMax}: ${names.join(', ')}`;

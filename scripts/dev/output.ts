@@ -23,7 +23,7 @@ export function printWithoutNoise(output: Readable): void {
 
 /** `token` is empty unless the server accepts a generated token. */
 export function welcome(url: string, token: string, hasConsole: boolean, isOpen: boolean): string {
-  const header = isOpen ? '' : ' -H "Authorization: Bearer $API_TOKEN"';
+  const header = isOpen ? '' : ' -H "Authorization: Bearer $QUORATE_API_TOKEN"';
   // A browser does not send a URL's fragment, so the token stays out of the request log.
   const link = hasConsole ? `open ${url}/console/#/tenants/?token=${token} or ` : '';
   const browse = hasConsole ? `Browse your keys at ${url}/console/ and read` : 'Read';

@@ -10,16 +10,17 @@ Options:
   -h, --help  display help for command
 
 Environment variables:
-  PORT          port to listen on (default: 8787)
-  DATA_DIR      directory to store data in (default: .wrangler/state)
-  MEMBERS       members of each new tenant: 1, 3 or 5 (default: 3)
-  CORS_ORIGINS  comma-separated origins whose pages may call this server, or * for all
-  CONSOLE       serve the web console at /console/: on or off (default: on)
-  API_TOKEN     replaces the generated token; all requests then need a token, unless OPEN_DEFAULT=true
-  WRANGLER_LOG  set it to log to see all of Wrangler's output
+  PORT                  port to listen on (default: 8787)
+  DATA_DIR              directory to store data in (default: .wrangler/state)
+  QUORATE_MEMBERS       members of each new tenant: 1, 3 or 5 (default: 3)
+  QUORATE_CORS_ORIGINS  comma-separated origins whose pages may call this server, or * for all
+  QUORATE_CONSOLE       serve the web console at /console/: on or off (default: on)
+  QUORATE_API_TOKEN     replaces the generated token; all requests then need a token, unless
+                        QUORATE_OPEN_DEFAULT=true
+  WRANGLER_LOG          set it to log to see all of Wrangler's output
 
-The other variables of npm run serve -- --help also work, such as QUOTA_BYTES. The exceptions are
-HOST, EVICT_IDLE, AWS_CA_BUNDLE and a directory in BACKUP_TO.
+The other variables of npm run serve -- --help also work, such as QUORATE_QUOTA_BYTES. The exceptions
+are HOST, QUORATE_EVICT_IDLE, QUORATE_AWS_CA_BUNDLE and a directory in QUORATE_BACKUP_TO.
 `;
 
 /**

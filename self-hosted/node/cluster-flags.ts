@@ -29,7 +29,7 @@ const peerUrl = 'http://10.0.0.1:2380';
 const clusterHelp = `
 To run a cluster of 3 or 5 nodes, pass --initial-cluster. In a cluster, you can also set each flag in
 the environment, as with etcd: ETCD_NAME, ETCD_DATA_DIR and so on. The nodes generate a shared secret
-when they first connect; to choose it yourself, set CLUSTER_SECRET to the same value on every node.`;
+when they first connect; to choose it yourself, set QUORATE_CLUSTER_SECRET to the same value on every node.`;
 
 export function defineClusterFlags(command: Command): Command {
   return command
@@ -52,7 +52,7 @@ export function defineClusterFlags(command: Command): Command {
     )
     .option(
       '--initial-cluster-state <state>',
-      'new (the default), or existing to join after `etcdctl member add`',
+      'new (the default), or existing to join after `quorate nodes add`',
     )
     .option(
       '--force-new-cluster [on]',

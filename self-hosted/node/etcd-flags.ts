@@ -22,7 +22,8 @@ const settings = {
  * either.
  */
 export function withFlag(variable: string): string {
-  const [flag] = Object.entries(settings).find(([, name]) => name === variable) ?? [];
+  const [flag] =
+    Object.entries(settings).find(([, name]) => variable.replace(/^QUORATE_/, '') === name) ?? [];
   return flag ? `${variable} (${flag})` : variable;
 }
 
@@ -80,7 +81,7 @@ export function defineEtcdFlags(command: Command): void {
     .option('--cipher-suites <names>', 'comma-separated TLS 1.2 cipher suites, named as in etcd')
     .addOption(new Option(`${oldNotifyFlag} <time>`).hideHelp());
   for (const [flag, variable] of Object.entries(settings))
-    command.option(`${flag} <value>`, `overrides ${variable}`);
+    command.option(`${flag} <value>`, `overrides QUORATE_${variable}`);
   command.option(
     `${bridgeFlags[0]} <time>`,
     'interval between progress notifications on idle gRPC watches (default: 10m)',

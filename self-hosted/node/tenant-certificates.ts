@@ -16,11 +16,13 @@ export function checkOtherPorts(
 ): string[] {
   if (openDefault && httpOnly !== null && (httpOnly.isSecure || !isLoopback(httpOnly.host)))
     throw new Error(
-      '--client-cert-tenant does not apply to --listen-client-http-urls, where every client would have access to all tenants; set API_TOKEN and unset OPEN_DEFAULT, or use an http URL on 127.0.0.1',
+      '--client-cert-tenant does not apply to --listen-client-http-urls, where every client would have access to all tenants; set QUORATE_API_TOKEN and unset QUORATE_OPEN_DEFAULT, or use an http URL on 127.0.0.1',
     );
   const warnings: string[] = [];
   if (apiToken === undefined && !(openDefault && httpOnly))
-    warnings.push('Warning: nobody can manage tenants on this node, because API_TOKEN is not set');
+    warnings.push(
+      'Warning: nobody can manage tenants on this node, because QUORATE_API_TOKEN is not set',
+    );
   if (peers?.authorities.some((authority) => clients?.authorities.includes(authority)))
     warnings.push(
       'Warning: --peer-trusted-ca-file and --trusted-ca-file share a CA, so a tenant’s certificate is accepted on the peer port. Use a separate CA for peers.',

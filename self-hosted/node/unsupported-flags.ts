@@ -74,12 +74,12 @@ const securityRisks: readonly Risk[] = [
   [/^tls-max-version$/, 'clients could also connect with TLS 1.3.', /^TLS1\.3$/],
   [
     /^host-whitelist$/,
-    'requests for any host name would be served. Use TLS or set API_TOKEN instead.',
+    'requests for any host name would be served. Use TLS or set QUORATE_API_TOKEN instead.',
     /^\*$/,
   ],
   [
     /^cors$/,
-    'pages from those origins would need a token. List them in CORS_ORIGINS instead.',
+    'pages from those origins would need a token. List them in QUORATE_CORS_ORIGINS instead.',
     /^\*$/,
   ],
   [
@@ -108,7 +108,7 @@ const risks: readonly Risk[] = [
   [/^enable-lease-checkpoint(-persist)?$/, 'a leader election restarts the TTL of every lease.'],
   [
     /^(enable-distributed-tracing|distributed-tracing-.+)$/,
-    'no traces would be sent. Set OTEL_EXPORTER_OTLP_ENDPOINT instead.',
+    'no traces would be sent. Set QUORATE_OTEL_EXPORTER_OTLP_ENDPOINT instead.',
   ],
 ];
 

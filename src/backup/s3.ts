@@ -213,7 +213,7 @@ function networkError(method: string, url: string, error: unknown): StorageError
   const reason = reasonOf(error);
   // workerd writes a TLS failure to its log, and gives the Worker only "internal error".
   const mayBeTls = url.startsWith('https:') && /certificate|internal error/i.test(reason);
-  const advice = mayBeTls ? '; if the endpoint uses a private CA, set AWS_CA_BUNDLE' : '';
+  const advice = mayBeTls ? '; if the endpoint uses a private CA, set QUORATE_AWS_CA_BUNDLE' : '';
   const message = `${method} ${url}: ${reason}${advice}`;
   return new StorageError(message, !/certificate/i.test(reason), !(error instanceof NotSent));
 }

@@ -74,7 +74,7 @@ export const etcdSurface: Surface = {
 };
 
 const localRemedy =
-  '. For local development, run `npm start` or `npx wrangler dev --var OPEN_DEFAULT:true --var OPEN_TENANTS:true`';
+  '. For local development, run `npm start` or `npx wrangler dev --var QUORATE_OPEN_DEFAULT:true --var QUORATE_OPEN_TENANTS:true`';
 
 const restSurface: Surface = {
   name: 'v1',
@@ -82,8 +82,7 @@ const restSurface: Surface = {
   finish: withCors,
   unauthenticated: (env, reason) => {
     if (reason !== undefined) return problem('unauthenticated', reason);
-    const { apiToken, tokenName, openName, isOwnWorker, platform, hasApiToken, jwtKeys } =
-      configOf(env);
+    const { apiToken, isOwnWorker, platform, hasApiToken, jwtKeys } = configOf(env);
     // Plain `wrangler dev` runs a clone with the settings for production, so its 401 names the remedy.
     const isUnconfiguredClone =
       isOwnWorker && platform === 'cloudflare' && !hasApiToken && !jwtKeys;
@@ -91,7 +90,7 @@ const restSurface: Surface = {
       'unauthenticated',
       apiToken
         ? `send a valid token in the header Authorization: Bearer${credentialsAdvice()}`
-        : `this deployment has no token yet: set the secret ${tokenName} and send it as Authorization: Bearer, or set ${openName}="true" to allow anonymous access${isUnconfiguredClone ? localRemedy : credentialsAdvice()}`,
+        : `this deployment has no token yet: set the secret QUORATE_API_TOKEN and send it as Authorization: Bearer, or set QUORATE_OPEN_DEFAULT="true" to allow anonymous access${isUnconfiguredClone ? localRemedy : credentialsAdvice()}`,
     );
   },
   denied: (reason) => problem('permission-denied', reason),

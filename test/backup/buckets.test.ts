@@ -57,7 +57,7 @@ describe('S3', () => {
 
   it('names the setting that is wrong', async () => {
     const moved = scripted([error(301, 'PermanentRedirect', { 'x-amz-bucket-region': 'eu-1' })]);
-    await expect(moved.files.list('')).rejects.toThrow('set AWS_REGION=eu-1');
+    await expect(moved.files.list('')).rejects.toThrow('set QUORATE_AWS_REGION=eu-1');
     for (const AWS_ENDPOINT_URL of ['https://s3.test/b', 'https://b.s3.test']) {
       const { files } = scripted([error(404, 'NoSuchKey')], { AWS_ENDPOINT_URL });
       await expect(files.list('')).rejects.toThrow("must not include the bucket's name");

@@ -28,17 +28,18 @@ it.each([
   expect(warn.mock.calls.map(([text]) => text.split(' ')[0]).join(' ')).toBe(warned);
 });
 
-it('a message names the variables that the deployment reads', () => {
+it('a message names the prefixed variables, which every deployment reads', () => {
   readEnv({ QUORATE_PREFIXED_ONLY: 'true' });
   expect(noDestination()).toMatch(/ QUORATE_BACKUP_TO, .* QUORATE_BACKUPS$/);
   readEnv({});
-  expect(noDestination()).toMatch(/ BACKUP_TO, .* BACKUPS$/);
+  expect(noDestination()).toMatch(/ QUORATE_BACKUP_TO, .* QUORATE_BACKUPS$/);
 });
 
 it('npm start passes on each variable of the server, or warns', () => {
   const names = variablesHelp.match(/(?<=^ {2})[A-Z_]+/gm) ?? [];
-  const silent = [...names, 'QUORATE_API_TOKEN'].filter((name) => {
-    const { variables, warnings } = devVariables({ [name]: 'x' } as NodeJS.ProcessEnv);
+  const silent = [...names, 'API_TOKEN'].filter((name) => {
+    const bucket = name.includes('AWS_') && { QUORATE_BACKUP_TO: 's3://bucket' };
+    const { variables, warnings } = devVariables({ ...bucket, [name]: 'x' } as NodeJS.ProcessEnv);
     return !Object.values(variables).includes('x') && !warnings.join().includes(name);
   });
   // These two become wrangler's flags.

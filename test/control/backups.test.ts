@@ -152,6 +152,29 @@ test('POST /admin/backups starts the next round early, but leaves a running roun
   expect(await schedule()).toEqual(waiting);
 });
 
+test('a request that arrives while a round commits its end still gets its own round', async () => {
+  await fleet.run(scheduleBackups(env()));
+  const { script } = fleet.fake;
+  fleet.fake.script = async (sent) => {
+    const text = Buffer.from(toBinary(MemberRequestSchema, sent.request)).toString();
+    if (text.includes('"audit":{')) {
+      fleet.fake.script = script;
+      fleet.skip(1_000);
+      const context = { env: env(), deadline: startDeadline(null, steadyMs()) };
+      expect(await advanceRound(context, { isRequested: true })).toBe('running');
+    }
+    return script(sent);
+  };
+  await fleet.runJobs();
+  expect(fleet.fake.script).toBe(script);
+  advanceClock(minute);
+  await fleet.runJobs();
+  const held = [...objects.keys()].filter((name) => name.includes('.keep-until-'));
+  expect(held).toContainEqual(expect.stringMatching(/^shop\//));
+  const context = { env: env(), deadline: startDeadline(null, steadyMs()) };
+  expect(await fleet.run(readRequest(context))).toMatchObject({ isQueued: false });
+});
+
 test('a large tenant takes several calls, and the others do not wait for it', async () => {
   for (let n = 0; n < 8; n += 1) await send('PUT', `/t/acme/v1/kv/${n}`, 'x'.repeat(90_000));
   await fleet.run(scheduleBackups(env()));

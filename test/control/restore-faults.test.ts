@@ -233,7 +233,7 @@ test('an empty destination is named', async () => {
   await next.backUp();
   for (const body of [{}, { without_registry: true }])
     expect((await next.call('POST', '/admin/restore', body)).json.detail).toMatch(
-      'the destination (the bucket BACKUPS) has no backups',
+      'the destination (the bucket QUORATE_BACKUPS) has no backups',
     );
 });
 

@@ -125,7 +125,7 @@ test.each([
 
 test('the 401 response explains whether to set API_TOKEN or to send a token', async () => {
   const { text } = await send(tokenRequired, '/v1/kv/a');
-  expect(JSON.parse(text).detail).toContain('set the secret API_TOKEN');
+  expect(JSON.parse(text).detail).toContain('set the secret QUORATE_API_TOKEN');
   const { text: withToken } = await send({ ...tokenRequired, API_TOKEN: 's3cret' }, '/v1/kv/a');
   expect(JSON.parse(withToken).detail).toContain('send a valid token');
 });

@@ -186,11 +186,11 @@ test.each<[string, JWTPayload, SignOptions]>([
   ['its signature is invalid', operatorClaims, { key: 1 }],
   ['JWT_KEYS has no key that matches', operatorClaims, { header: { kid: 'k2' } }],
   [
-    `(iss) is "${issuer}/", but JWT_ISSUER is "${issuer}"`,
+    `(iss) is "${issuer}/", but QUORATE_JWT_ISSUER is "${issuer}"`,
     operatorClaims,
     { issuer: `${issuer}/` },
   ],
-  ['(aud) is "shop", but JWT_AUDIENCE is "quorate"', operatorClaims, { audience: 'shop' }],
+  ['(aud) is "shop", but QUORATE_JWT_AUDIENCE is "quorate"', operatorClaims, { audience: 'shop' }],
   ['(aud) is missing', operatorClaims, { audience: null }],
   ['(aud) is "shop"', { ...operatorClaims, client_id: 'quorate' }, { audience: 'shop' }],
   ['it expired at 20', operatorClaims, { expires: '-2s' }],

@@ -31,7 +31,7 @@ test('the manual names every variable of the help and of the table of settings',
 
 test('the manual spells variables with their prefix, so that they work in any Worker', () => {
   const pages = globSync('docs/{start,develop,operate,reference,etcd}/*.md').filter(
-    (file) => !/(upgrades|configuration)\.md$/.test(file),
+    (file) => !/(older-data|configuration)\.md$/.test(file),
   );
   const short = pages.flatMap((file) =>
     readFileSync(file, 'utf8')

@@ -16,7 +16,7 @@ it.each([
   { host: '0.0.0.0', port: 1 },
   { host: '127.0.0.1', port: 1, isSecure: true },
 ])('refuses an HTTP-only port that would be open to customers: %o', (address) => {
-  expect(() => check(open, address)).toThrow('set API_TOKEN');
+  expect(() => check(open, address)).toThrow('set QUORATE_API_TOKEN');
   expect(check(closed, address)).toEqual([]);
 });
 

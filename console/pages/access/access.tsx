@@ -33,7 +33,7 @@ export function Access({ tenant, caller }: PageProps): JSX.Element {
       {caller.who === '' && (
         <p class="fault">
           This tenant is open to everyone who can reach the server, with or without a token. To
-          require one, set <code>API_TOKEN</code> on the server.
+          require one, set <code>QUORATE_API_TOKEN</code> on the server.
         </p>
       )}
       {!mayManage && (

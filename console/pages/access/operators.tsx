@@ -33,8 +33,8 @@ export function Operators(): JSX.Element {
         </>
       ) : (
         <p class="lead">
-          Your token has the scope {scope}. Sign in with API_TOKEN to manage operator tokens and
-          read the audit log.
+          Your token has the scope {scope}. Sign in with QUORATE_API_TOKEN to manage operator tokens
+          and read the audit log.
         </p>
       )}
     </main>

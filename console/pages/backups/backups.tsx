@@ -89,9 +89,8 @@ function AllBackups({
       <p class="lead">
         {status?.scheduled === false ? (
           <>
-            Scheduled backups are off. To turn them on, set <code>BACKUP_EVERY</code> and{' '}
-            <code>BACKUP_TO</code>, or bind an R2 bucket as <code>BACKUPS</code>. In your own
-            Worker, put <code>QUORATE_</code> before each name.
+            Scheduled backups are off. To turn them on, set <code>QUORATE_BACKUP_EVERY</code> and{' '}
+            <code>QUORATE_BACKUP_TO</code>, or bind an R2 bucket as <code>QUORATE_BACKUPS</code>.
           </>
         ) : (
           'Idle tenants are skipped, so an old backup of an idle tenant is still up to date.'

@@ -55,7 +55,7 @@ export function DeploymentRestore({ status, mayRestore }: RestoreProps): JSX.Ele
           <p>
             If this deployment has lost its data, restore all tenants with their settings from the
             backups.
-            {!mayRestore && ' This requires signing in with API_TOKEN.'}
+            {!mayRestore && ' This requires signing in with QUORATE_API_TOKEN.'}
           </p>
           {mayRestore && (
             <div class="after">

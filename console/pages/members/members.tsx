@@ -335,7 +335,7 @@ function RecoveryCommand({ tenant, members }: RecoveryCommandProps): JSX.Element
       <Curl
         url={`${baseOf(tenant)}/v1/recover`}
         body={{ place, group: groupId }}
-        name="API_TOKEN"
+        name="QUORATE_API_TOKEN"
       />
     </section>
   );

@@ -76,7 +76,8 @@ function FreeSpace(props: FreeSpaceProps): JSX.Element {
         {!mayRaise && (
           <span>
             Only an operator can raise the quota.
-            {caller.value?.who === '' && ' To sign in as one, the server needs an API_TOKEN.'}
+            {caller.value?.who === '' &&
+              ' To sign in as one, the server needs a QUORATE_API_TOKEN.'}
           </span>
         )}
       </div>

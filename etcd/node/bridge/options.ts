@@ -42,7 +42,7 @@ Options:
   --client-cert-auth    authenticate each client as the user in its certificate's common name;
                         requires --token
   --client-cert-tenant  give each client access only to the tenant in its certificate's OU;
-                        requires the service's API_TOKEN as --token
+                        requires the service's QUORATE_API_TOKEN as --token
   --tls-min-version V   TLS1.2 (the default) or TLS1.3
   --cipher-suites LIST  comma-separated TLS 1.2 cipher suites, named as in etcd
   --max-connections N   maximum client connections per listening address (default: 20000)

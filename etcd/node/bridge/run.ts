@@ -21,12 +21,12 @@ export async function runBridge(args: readonly string[]): Promise<never> {
     }
     if (options.tls?.clientCertTenant && options.target.token === null)
       throw new BadOptions(
-        "--client-cert-tenant requires the service's API_TOKEN; set QUORATE_TOKEN or pass --token",
+        "--client-cert-tenant requires the service's QUORATE_API_TOKEN; set QUORATE_TOKEN or pass --token",
       );
     surviveLostLog();
     if (options.tls?.clientCertAuth && options.target.token === null)
       console.error(
-        'quorate bridge: warning: --client-cert-auth identifies no user without --token, because the service accepts user names only from a bridge that has its API_TOKEN',
+        'quorate bridge: warning: --client-cert-auth identifies no user without --token, because the service accepts user names only from a bridge that has its QUORATE_API_TOKEN',
       );
     const stopRequested = stopRequest('bridge', 'npx');
     limitYoungGeneration();

@@ -187,7 +187,7 @@ export async function abort(tenant: Tenant, report: Report): Promise<number> {
   const texts = {
     deleted: `deleted the unfinished copy ${name}`,
     unused: `aborted the migration; nothing had been copied into ${name}`,
-    emptied: `deleted the copied keys, leases, users and roles, so ${name} is empty and accepts writes. It keeps its revision; to migrate into it again, pass --replace, which requires API_TOKEN`,
+    emptied: `deleted the copied keys, leases, users and roles, so ${name} is empty and accepts writes. It keeps its revision; to migrate into it again, pass --replace, which requires QUORATE_API_TOKEN`,
   };
   report.result({ outcome }, texts[outcome]);
   return 0;

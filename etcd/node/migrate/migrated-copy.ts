@@ -114,7 +114,7 @@ export class MigratedCopy {
   }: Pick<Snapshot, 'users' | 'roles' | 'authEnabled' | 'authRevision'>): Promise<void> {
     if (authEnabled && !this.target.hasCredentials)
       throw new Error(
-        'etcd has authentication enabled, so the copy will have it too; pass --user root, or start Quorate with an API_TOKEN and pass that with --token',
+        'etcd has authentication enabled, so the copy will have it too; pass --user root, or start Quorate with a QUORATE_API_TOKEN and pass that with --token',
       );
     const value = {
       users: [...users],

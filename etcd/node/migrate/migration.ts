@@ -103,7 +103,7 @@ export class Migration {
             ? ` and would lower its revision and fencing tokens from ${replica.revision} to ${revision}`
             : '';
         throw refusal(
-          `${target.name} has been written to, so it cannot take over etcd's revisions; migrate into a new tenant with --tenant, or replace this one with --replace, which requires API_TOKEN${lowering}`,
+          `${target.name} has been written to, so it cannot take over etcd's revisions; migrate into a new tenant with --tenant, or replace this one with --replace, which requires QUORATE_API_TOKEN${lowering}`,
           'tenant-in-use',
         );
       });

@@ -20,7 +20,7 @@ export interface Listeners {
 export const hasCredentials = (env: NodeJS.ProcessEnv) => Boolean(env.API_TOKEN || env.JWT_KEYS);
 
 const explicitChoice =
-  'OPEN_DEFAULT=false if clients log in as etcd users, or OPEN_DEFAULT=true to give everyone full access';
+  'QUORATE_OPEN_DEFAULT=false if clients log in as etcd users, or QUORATE_OPEN_DEFAULT=true to give everyone full access';
 
 /** The gRPC port adds QUORATE_TOKEN to every request, but a shell may have that variable only for the client commands. */
 function refuseSharedToken(env: NodeJS.ProcessEnv, { clients, certificates }: Listeners): void {
@@ -46,13 +46,13 @@ export function decideAccess(env: NodeJS.ProcessEnv, listeners: Listeners): Acce
     if (all[0]?.isSecure)
       return { openDefault: true, closesHttpPort: httpOnly !== null && !httpOnly.isSecure };
     throw new Error(
-      `--trusted-ca-file does not protect the client URLs, because they are not https. Use https URLs, or set API_TOKEN. Otherwise, set ${explicitChoice}`,
+      `--trusted-ca-file does not protect the client URLs, because they are not https. Use https URLs, or set QUORATE_API_TOKEN. Otherwise, set ${explicitChoice}`,
     );
   }
   const exposed = all.find(({ host }) => !isLoopback(host));
   if (exposed)
     throw new Error(
-      `Other machines can reach ${bracketed(exposed.host)}, but API_TOKEN is empty or not set. Set it to a secret, such as the output of \`openssl rand -hex 32\`. Otherwise, set ${explicitChoice}`,
+      `Other machines can reach ${bracketed(exposed.host)}, but QUORATE_API_TOKEN is empty or not set. Set it to a secret, such as the output of \`openssl rand -hex 32\`. Otherwise, set ${explicitChoice}`,
     );
   return { openDefault: true, openHosts: advertised.map(({ host }) => bracketed(host)) };
 }

@@ -162,7 +162,7 @@ async function startProcesses(
     : given;
   if (namesUsers(bridgeFlags) && token !== (bridgeSecret ?? settings.apiToken))
     console.warn(
-      'Warning: --client-cert-auth identifies no user, because QUORATE_TOKEN differs from API_TOKEN. Unset QUORATE_TOKEN.',
+      'Warning: --client-cert-auth identifies no user, because QUORATE_TOKEN differs from QUORATE_API_TOKEN. Unset QUORATE_TOKEN.',
     );
   const target = { ...options.target, ...socketTarget, token, isOwn: true, files, frameDoor };
   limitYoungGeneration();

@@ -74,7 +74,7 @@ function announce(
   if (bridge === null) console.log(`Quorate is listening on ${service.url}`);
   else {
     console.log(`Quorate is listening on ${bridge.urls.join()} for gRPC and HTTP`);
-    if (httpUse !== 'bridgeOnly') console.log(`For HTTP alone, ${service.url} is faster`);
+    if (httpUse !== 'bridgeOnly') console.log(`The HTTP-only port is ${service.url}`);
   }
   if (metricsUrls.length > 0) console.log(`Metrics and health checks are at ${metricsUrls.join()}`);
   const filesMax = filesMaxOf(process.pid);
@@ -88,6 +88,6 @@ function announce(
     );
   if (settings.backups && !env.BACKUP_EVERY)
     console.warn(
-      'BACKUP_TO is set without BACKUP_EVERY: you can restore existing backups, but no new ones will be created',
+      'QUORATE_BACKUP_TO is set without QUORATE_BACKUP_EVERY: you can restore existing backups, but no new ones will be created',
     );
 }

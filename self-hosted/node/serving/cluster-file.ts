@@ -89,7 +89,7 @@ function parseCluster(file: string): Cluster {
 
 function unusableFileError(file: string, state: string): Error {
   return new Error(
-    `${file} is ${state}. Put back a copy of it, or remove this node with etcdctl member remove and add it again with an empty data directory`,
+    `${file} is ${state}. Put back a copy of it, or remove this node with quorate nodes remove and add it again with an empty data directory`,
   );
 }
 
@@ -133,7 +133,7 @@ export function saveRemoval(dataDirectory: string, list: NodeList): void {
 }
 
 export function removedError({ self }: Cluster): Error {
-  const detail = 'to rejoin, run etcdctl member add and start it with an empty data directory';
+  const detail = 'to rejoin, run quorate nodes add and start it with an empty data directory';
   return new Error(`${self} was removed from the cluster; ${detail}`);
 }
 

@@ -60,7 +60,7 @@ const notifyTimeoutMs = 2_000;
 const responseTimeoutMs = 5_000;
 const probeTimeoutMs = 1_000;
 const howToJoin =
-  'to add a node, run etcdctl member add and start the node with --initial-cluster-state existing';
+  'to add a node, run quorate nodes add and start the node with --initial-cluster-state existing';
 
 /** Resolves when this node may serve. `log` reports which nodes it is waiting for. */
 export async function joinCluster(
@@ -106,7 +106,7 @@ function refuseToHandOver({ name, nodes, secret }: NodeOptions, dataDirectory: s
     );
   if (secret !== undefined && nodes.length > 1)
     throw new Error(
-      `${data}. Start all nodes without CLUSTER_SECRET, so that the data is copied to them`,
+      `${data}. Start all nodes without QUORATE_CLUSTER_SECRET, so that the data is copied to them`,
     );
 }
 

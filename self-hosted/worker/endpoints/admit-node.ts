@@ -54,7 +54,7 @@ export async function admitNode(request: Request, env: RouterEnv): Promise<Respo
     if (!node || (hasJoined && !(hasSecret && node.name === name)))
       return refusal(
         409,
-        `the cluster does not expect a node at ${url}; run etcdctl member add first`,
+        `the cluster does not expect a node at ${url}; run quorate nodes add first`,
       );
     if (list.nodes.some((candidate) => candidate.name === name && candidate !== node))
       return refusal(409, `another node is already named ${name}`);

@@ -1,14 +1,14 @@
-/** Messages name a variable as this deployment must spell it. Most are built far from any `env`. */
+/** How messages name variables. Most messages are built far from any `env`. */
 import { perIsolate } from '../runtime/isolate.ts';
 
 /** config.ts sets this whenever an `env` enters the isolate. */
 export const spelling = perIsolate(() => ({
-  of: (name: string) => name,
   /** The settings that grant access, and that an application has only under their short names. */
   ignoredAccess: (): string[] => [],
 }));
 
-export const spelled = (name: string): string => spelling().of(name);
+/** The prefixed name works in every deployment, but an application's Worker ignores the short one. */
+export const spelled = (name: string): string => `QUORATE_${name}`;
 
 export const renameAdvice = (name: string) =>
   `Quorate ignores ${name} in an application; if it is meant for Quorate, rename it to QUORATE_${name}`;

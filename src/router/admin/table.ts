@@ -323,12 +323,12 @@ export const adminRoutes: readonly Route[] = [
 const find = createRouteFinder(adminRoutes);
 
 function missingTokenText(env: RouterEnv): string {
-  const { apiToken, bridgeSecret, platform, tokenName } = configOf(env);
+  const { apiToken, bridgeSecret, platform } = configOf(env);
   if (apiToken)
     return `this requires ${spelled('API_TOKEN')} or an operator token, even if the deployment allows anonymous access`;
   return platform === 'dev' && bridgeSecret
     ? `${spelled('API_TOKEN')} is not set, so this requires the token that \`npm start\` printed: send it as Authorization: Bearer`
-    : `this requires ${spelled('API_TOKEN')}, which is not set yet: set the secret ${tokenName} and send it as Authorization: Bearer`;
+    : `this requires ${spelled('API_TOKEN')}, which is not set yet: set that secret and send it as Authorization: Bearer`;
 }
 
 /**

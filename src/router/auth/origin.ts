@@ -77,5 +77,5 @@ export function hostRefusal({ headers }: Request, env: RouterEnv): string | null
   const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '');
   if (loopbackHost.test(name) || openHosts.includes(name)) return null;
   if (tenantHost && `.${name}`.endsWith(`.${tenantHost.toLowerCase()}`)) return null;
-  return `this server requires no token, so it serves only local host names, and ${name} is not one; set API_TOKEN, or set OPEN_DEFAULT=true to serve everyone`;
+  return `this server requires no token, so it serves only local host names, and ${name} is not one; set QUORATE_API_TOKEN, or set QUORATE_OPEN_DEFAULT=true to serve everyone`;
 }

@@ -82,7 +82,7 @@ export async function clusterMetrics(
     gauge('registry_up', '0 if the last attempt to read the registry failed.', [
       [{}, Number(!hasFailed)],
     ]),
-    gauge('backup_interval_seconds', 'BACKUP_EVERY. 0 if no backups are scheduled.', [
+    gauge('backup_interval_seconds', 'QUORATE_BACKUP_EVERY. 0 if no backups are scheduled.', [
       [{}, schedule === 'off' ? 0 : schedule.everyMs / 1_000],
     ]),
     snapshot === null ? '' : snapshotMetrics(env, snapshot, await implicitTenants(env, snapshot)),

@@ -113,9 +113,10 @@ export const whoTexts: Readonly<Record<AccessLevel, string>> = {
   caller: '',
   user: '',
   root: 'If auth is enabled, this requires the root role or an API token with the scope `admin`.',
-  group: 'Requires the root role or `API_TOKEN`. API tokens cannot manage members.',
-  operator: "Requires the deployment's `API_TOKEN`.",
+  group: 'Requires the root role or `QUORATE_API_TOKEN`. API tokens cannot manage members.',
+  operator: "Requires the deployment's `QUORATE_API_TOKEN`.",
   'tenants:read':
-    'Requires `API_TOKEN`, or an operator token with the scope `tenants:read` or `tenants:write`.',
-  'tenants:write': 'Requires `API_TOKEN`, or an operator token with the scope `tenants:write`.',
+    'Requires `QUORATE_API_TOKEN`, or an operator token with the scope `tenants:read` or `tenants:write`.',
+  'tenants:write':
+    'Requires `QUORATE_API_TOKEN`, or an operator token with the scope `tenants:write`.',
 };

@@ -650,7 +650,7 @@ describe('operators', () => {
     const reads = ['--replicas', 'oc', '--local-reads'];
     const created = await run(['tenants', 'create', 'near', '--size', '1', ...reads]);
     expect([created.code, await learners()]).toEqual([0, [877]]);
-    expect(created.out).toMatch(/replicas +local_reads\n.* oc +true/i);
+    expect(created.out).toMatch(/replicas +local_reads +id\n.* oc +true +near/i);
     const off = ['--replicas', 'none', '--no-local-reads', '--json'];
     const updated = JSON.parse((await run(['tenants', 'update', 'near', ...off])).out);
     expect([updated.replicas, updated.local_reads, await learners()]).toEqual([[], false, []]);
@@ -668,7 +668,7 @@ describe('operators', () => {
   it('get an error that names the token that `tenants` requires', async () => {
     const { code, errors } = await run(['tenants'], '', { QUORATE_TOKEN: 'wrong' });
     expect(code).toBe(3);
-    expect(errors).toContain('requires API_TOKEN or an operator token');
+    expect(errors).toContain('requires QUORATE_API_TOKEN or an operator token');
     expect(errors).toContain('pass it as --token');
   });
 });

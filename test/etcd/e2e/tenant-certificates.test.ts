@@ -406,7 +406,7 @@ it('works without API_TOKEN and with --client-cert-auth, next to a local HTTP po
   ];
   const open = Program.start('scripts/serve.ts', { env: { OPEN_DEFAULT: 'true' }, args });
   onTestFinished(async () => void (await open.stop('SIGTERM')));
-  const local = await open.waitForOutput(/For HTTP alone, (\S+) is/);
+  const local = await open.waitForOutput(/The HTTP-only port is (\S+)\n/);
   const to = await open.waitForOutput(/listening on (\S+)/);
   const store = () => fetch(`${local}/t/acme/v1/kv/k`, { method: 'PUT', body: 'v' });
   await expect.poll(async () => (await store()).text(), waitOptions).toContain('revision');

@@ -30,7 +30,7 @@ describe.skipIf(version === null)(`Kubernetes ${version} as a user who is not ro
     ];
     // The users are created through the port without TLS, which would otherwise need a token.
     quorate = Program.start('scripts/serve.ts', { args, env: { OPEN_DEFAULT: 'true' } });
-    const http = await quorate.waitForOutput(/For HTTP alone, (\S+)/);
+    const http = await quorate.waitForOutput(/The HTTP-only port is (\S+)\n/);
     const perm = { permType: 'READWRITE', key: btoa('/alice/'), range_end: btoa('/alice0') };
     for (const [path, body] of [
       ['user/add', { name: 'root', password: 'secret' }],

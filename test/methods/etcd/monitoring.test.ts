@@ -54,7 +54,11 @@ function startNodes(directory: string, peers: readonly Peer[], variables = {}): 
     const program = Program.start('scripts/serve.ts', { args, env });
     onTestFinished(async () => void (await program.stop('SIGTERM')));
     const metricsUrl = await program.waitForOutput(/health checks are at (\S+)\n/);
-    return { program, metricsUrl, url: await program.waitForOutput(/For HTTP alone, (\S+) /) };
+    return {
+      program,
+      metricsUrl,
+      url: await program.waitForOutput(/The HTTP-only port is (\S+)\n/),
+    };
   });
   return Promise.all(started);
 }

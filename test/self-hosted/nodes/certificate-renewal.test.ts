@@ -169,7 +169,7 @@ it('a standalone server skips unusable files, renews all its ports, and accepts 
   // The path is too long for a socket, so the sockets are in temporary directories.
   const dataDir = `--data-dir=${join(secret.directory, 'd'.repeat(100))}`;
   const node = serve([...ports, dataDir, '--client-cert-auth', ...secret.flags]);
-  const patterns = [/listening on (\S+)/, /HTTP alone, (\S+)/, /checks are at (\S+)/];
+  const patterns = [/listening on (\S+)/, /HTTP-only port is (\S+)/, /checks are at (\S+)/];
   const [hosts = '', ...others] = await Promise.all(
     patterns.map((pattern) => node.waitForOutput(pattern)),
   );

@@ -208,7 +208,7 @@ it('a lost node is removed, and a new node replaces it in all tenants', {
     expect([refused.status, await refused.json()]).toEqual([
       409,
       {
-        detail: `the cluster does not expect a node at ${unexpectedNode.url}; run etcdctl member add first`,
+        detail: `the cluster does not expect a node at ${unexpectedNode.url}; run quorate nodes add first`,
       },
     ]);
     expect(await nodesAt(first)).toMatchObject({ redundant: false });

@@ -111,7 +111,7 @@ describe('a cluster', () => {
     const running = createServer((_, response) => response.writeHead(403).end());
     await new Promise<void>((resolve) => running.listen(b.port, b.host, resolve));
     await expect(start(a)).rejects.toThrow(
-      `b at ${b.nodes[1]?.url} rejected this node: the cluster already exists; to add a node, run etcdctl member add`,
+      `b at ${b.nodes[1]?.url} rejected this node: the cluster already exists; to add a node, run quorate nodes add`,
     );
     expect(existsSync(dataDirOf(a))).toBe(false);
     await new Promise((resolve) => running.close(resolve));
@@ -154,12 +154,14 @@ describe('a data directory', () => {
     expect(program.printed().trim()).not.toContain('\n');
   });
 
-  it("of a standalone service can only become the first node's, and only without CLUSTER_SECRET", async () => {
+  it("of a standalone service can only become the first node's, and only without QUORATE_CLUSTER_SECRET", async () => {
     mkdirSync(join(dataDirOf(b), 'objects'), { recursive: true });
     await expect(start(b)).rejects.toThrow('so start it with --name a');
     mkdirSync(join(dataDirOf(a), 'objects'), { recursive: true });
     const secret = 'of the operator';
-    await expect(start({ ...a, secret })).rejects.toThrow('Start all nodes without CLUSTER_SECRET');
+    await expect(start({ ...a, secret })).rejects.toThrow(
+      'Start all nodes without QUORATE_CLUSTER_SECRET',
+    );
     for (const item of [a, b]) expect(readdirSync(dataDirOf(item))).toEqual(['objects']);
   });
 });

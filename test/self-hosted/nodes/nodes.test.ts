@@ -200,7 +200,7 @@ it('nodes on one machine that name only their client URLs share no port for HTTP
   });
   try {
     const urls = await Promise.all(
-      programs.map((item) => item.waitForOutput(/For HTTP alone, (\S+)/)),
+      programs.map((item) => item.waitForOutput(/The HTTP-only port is (\S+)\n/)),
     );
     expect(new Set(urls).size).toBe(3);
     for (const url of urls) expect((await fetch(`${url}/version`)).status).toBe(200);

@@ -122,7 +122,7 @@ it('prints its URLs, serves gRPC, exits with 0 on SIGTERM, and keeps the data', 
   expect({ code, stdout, stderr }).toEqual({
     code: 0,
     stdout: expect.stringMatching(
-      `^Quorate is listening on ${url} for gRPC and HTTP\nFor HTTP alone, http://\\S+ is faster\n$`,
+      `^Quorate is listening on ${url} for gRPC and HTTP\nThe HTTP-only port is http://\\S+\n$`,
     ),
     stderr: '',
   });

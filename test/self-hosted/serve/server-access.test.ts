@@ -20,7 +20,7 @@ const bothPorts = (scheme = 'http') => [
 const urlsOf = (program: Program) =>
   Promise.all([
     program.waitForOutput(/listening on (\S+)/),
-    program.waitForOutput(/For HTTP alone, (\S+) is/),
+    program.waitForOutput(/The HTTP-only port is (\S+)\n/),
   ]);
 
 /** Returns the status and the body. */

@@ -173,6 +173,6 @@ async function rebuildAll(env: ControlEnv, results: Map<TenantId, boolean>): Pro
   await changeNodes(context(), (list) => ({ ...list, rebuiltBy: undefined }));
   const unavailable = [...results.values()].filter((isAvailable) => !isAvailable).length;
   console.warn(
-    `Rebuilt the cluster (unavailable tenants: ${unavailable}). Recent writes, revocations and changes to tenants may be lost. Remove --force-new-cluster, and add nodes with etcdctl member add`,
+    `Rebuilt the cluster (unavailable tenants: ${unavailable}). Recent writes, revocations and changes to tenants may be lost. Remove --force-new-cluster, and add nodes with quorate nodes add`,
   );
 }

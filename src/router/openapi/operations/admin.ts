@@ -60,7 +60,7 @@ const registry = {
 
 export const adminOperations: Operations = {
   'PUT /admin/tenants/{name}': {
-    text: 'Create a tenant. 202 means that it serves requests, but does not have its `replicas` or `local_reads` yet.',
+    text: 'Create a tenant. The request is safe to repeat, and returns 409 if the tenant has different settings. For a sign-up, also send `KV-Creation-Key`. 202 means that it serves requests, but does not have its `replicas` or `local_reads` yet.',
     isHarmless: true,
     problems: ['space-quota', 'tenant-exists'],
     path: '/admin/tenants/acme',
@@ -74,12 +74,12 @@ export const adminOperations: Operations = {
     response: listed,
   },
   'GET /admin/tenants': {
-    text: 'List tenants',
+    text: 'List tenants. Follow `next_cursor`, even if a page is empty. Deleted tenants are listed only with `state=deleted`, and `default` and implicit tenants only with `include`.',
     path: '/admin/tenants?label=plan',
     response: { items: [listed], next_cursor: null },
   },
   'PATCH /admin/tenants/{name}': {
-    text: 'Update a tenant. New `regions` move it while it serves, `replicas` adds and removes read replicas, and its `move` field shows the progress.',
+    text: 'Update a tenant. Send only the settings that change. `null` removes a label or resets a limit. New `regions` move it while it serves, `replicas` adds and removes read replicas, and its `move` field shows the progress.',
     path: '/admin/tenants/acme',
     body: { labels: { plan: 'silver' } },
     response: changed,
@@ -94,7 +94,7 @@ export const adminOperations: Operations = {
     response: { ...acme, name: 'acme-yesterday', id: 'acme-yesterday', labels: {} },
   },
   'DELETE /admin/tenants/{name}': {
-    text: 'Delete a tenant. The response header `KV-Copies` has the IDs of its copies that can still be undeleted.',
+    text: 'Delete a tenant. After a 200 response, it is inaccessible, and its name is free. `purge` removes its data permanently, and also needs `id` if the tenant is already deleted. A purge returns 204, or 202 while an unreachable member or node may have a copy, or while the backup destination cannot record it. The response header `KV-Copies` has the IDs of up to 50 copies that can still be undeleted.',
     path: '/admin/tenants/acme',
     response: {
       ...changed,
@@ -105,14 +105,14 @@ export const adminOperations: Operations = {
     },
   },
   'POST /admin/tenants/{name}/undelete': {
-    text: 'Undelete a tenant. If it replaces another tenant, it loses its history.',
+    text: 'Undelete a tenant. Send the `id` from the response to its deletion, or from the list of deleted tenants. If it replaces another tenant, it loses its history.',
     problems: ['tenant-exists'],
     path: '/admin/tenants/acme/undelete',
     body: { id: 'acme' },
     response: { ...changed, revision: 4 },
   },
   'POST /admin/tenants/{name}/replace': {
-    text: 'Replace a tenant with an empty one. The new tenant has the same name and settings, and the old one is kept as a deleted tenant.',
+    text: 'Replace a tenant with an empty one. The new tenant has the same name and settings, and the old one is kept as a deleted tenant. To make the request safe to repeat, send the old tenant’s `id`.',
     problems: ['tenant-exists'],
     path: '/admin/tenants/acme/replace',
     body: { id: 'acme' },
@@ -140,7 +140,7 @@ export const adminOperations: Operations = {
     },
   },
   'POST /admin/plan': {
-    text: 'Check changes to tenants. Returns the reasons why creating or updating them would fail, and changes nothing.',
+    text: 'Check changes to tenants. Returns the reasons why up to 100 creations or updates would fail, and changes nothing.',
     isHarmless: true,
     path: '/admin/plan',
     body: { items: [{ name: 'globex', create: { size: 1, regions: ['weur', 'eeur'] } }] },
@@ -294,7 +294,7 @@ export const adminOperations: Operations = {
     response: { scope: 'operator' },
   },
   'POST /admin/tokens': {
-    text: 'Create an operator token. It has fewer permissions than `API_TOKEN`.',
+    text: 'Create an operator token. It has fewer permissions than `QUORATE_API_TOKEN`.',
     isHarmless: true,
     problems: ['too-many-tokens'],
     body: { name: 'billing', scope: 'tenants:read', ttl: '30d' },
