@@ -1,49 +1,113 @@
 // @module-tag nightly
 // @module-tag linux
-/** The commands in docs/operate/backups.md keep a customer's saved ID when the manual says so. */
-import { readFileSync } from 'node:fs';
+/** The procedures in docs/operate that restore or change data work as they are written. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { connectAdmin } from '../../../client/entries/admin.ts';
-import { connect } from '../../../client/index.ts';
+import { type Client, connect } from '../../../client/index.ts';
+import { freePort } from '../../support/free-port.ts';
 import { withServer } from '../../support/server.ts';
 import { Shell, shellBlocks } from '../../support/shell.ts';
 import { waits } from '../../support/waits.ts';
 
-const [, section = ''] = readFileSync('docs/operate/backups.md', 'utf8').split('## Restoring');
-const [list = '', restore = '', upload = ''] = shellBlocks(section);
-const backupName = /acme\/\S+\.snapshot/;
 const token = 's3cret';
+const key = Buffer.alloc(32, 7).toString('base64');
+const pageOf = (name: string) => readFileSync(`docs/operate/${name}.md`, 'utf8');
+const blocksOf = (page: string, heading: string) =>
+  shellBlocks(pageOf(page).split(`# ${heading}\n`)[1]?.split(/^#/m)[0] ?? '');
 
-it('a restore keeps the origin, and an upload under a free name does not', async () => {
+interface Deployment {
+  readonly shell: Shell;
+  readonly url: string;
+  /** The tenant acme. */
+  readonly db: Client;
+}
+
+function withDeployment(use: (deployment: Deployment) => Promise<void>): Promise<void> {
   const shell = new Shell();
   onTestFinished(() => shell.close());
-  const env = { API_TOKEN: token, BACKUP_EVERY: '1h', BACKUP_TO: `${shell.directory}/backups` };
-  await withServer({ members: 1, env }, async ({ url }) => {
+  const backups = { BACKUP_EVERY: '1h', BACKUP_TO: `${shell.directory}/backups` };
+  const env = { API_TOKEN: token, QUORATE_BACKUP_KEYS: key, ...backups };
+  return withServer({ members: 1, env }, async ({ url }) => {
+    await shell.run(`export QUORATE_URL=${url} QUORATE_TOKEN=${token}`);
+    await connectAdmin(url, { token }).tenants.create('acme');
+    await use({ shell, url, db: connect(url, { token, tenant: 'acme' }) });
+  });
+}
+
+/** Sets BACKUP to a new backup of acme. */
+async function backUp(shell: Shell): Promise<void> {
+  const listed = await shell.run('quorate tenants backups acme --now');
+  await shell.run(`BACKUP=${/acme\/\S+\.snapshot/.exec(listed)?.[0]}`);
+}
+
+it('a restore keeps the origin, and an upload under a free name does not', () =>
+  withDeployment(async ({ shell, url, db }) => {
     const { tenants } = connectAdmin(url, { token });
-    const db = connect(url, { token, tenant: 'acme' });
+    const [replace = ''] = blocksOf('backups', 'Restore a tenant in place');
+    const [save = '', upload = ''] = blocksOf('backups', 'Taking a snapshot').join().split('\n');
     async function originAfter(command: string) {
       await shell.run(command);
       expect((await db.get('credits'))?.json()).toBe(100);
       const tenant = await tenants.get('acme');
       return tenant?.origin?.id ?? tenant?.id;
     }
-    const { id } = await tenants.create('acme');
     await db.put('credits', 100);
-    await shell.run(`export QUORATE_URL=${url} QUORATE_TOKEN=${token}
-      quorate snapshot acme.snapshot --tenant acme
-      curl -X POST ${url}/admin/backups -H 'authorization: Bearer ${token}'`);
-    const findBackup = async () => /acme\/\S+\.r2\.snapshot/.exec(await shell.run(list))?.[0] ?? '';
-    await expect.poll(findBackup, { timeout: waits.job }).not.toBe('');
-    const replace = restore.replace(backupName, await findBackup());
+    await shell.run(save);
+    await backUp(shell);
 
     await db.put('credits', 0);
-    expect(await originAfter(replace)).toBe(id);
+    expect(await originAfter(replace)).toBe('acme');
     await expect(db.get('credits', { revision: 2 })).rejects.toMatchObject({ code: 'compacted' });
     for (const purge of [false, true]) {
       await tenants.delete('acme', { purge });
-      expect(await originAfter(replace.replace('--replace', ''))).toBe(id);
+      expect(await originAfter(replace.replace('--replace', ''))).toBe('acme');
     }
     await tenants.delete('acme');
-    expect(await originAfter(upload.replace('acme-2', 'acme'))).not.toBe(id);
-  });
-});
+    expect(await originAfter(upload.replace('acme-2', 'acme'))).not.toBe('acme');
+  }));
+
+it('copying keys back leaves the other keys, and erasing the copy leaves the backup', () =>
+  withDeployment(async ({ shell, db }) => {
+    await db.put('orders/1', 'paid');
+    await backUp(shell);
+    await db.put('orders/1', 'wrong');
+    await db.put('orders/2', 'new');
+    const steps = blocksOf('backups', 'Copy keys back from a backup').join('');
+    await shell.run(`${steps.replace(' --dry-run', '')} quorate tenants erase acme-copy`);
+    const { items } = await db.list({ prefix: '' });
+    expect(items.map((item) => item.text())).toEqual(['paid', 'new']);
+    await shell.run('test -f "backups/$BACKUP"');
+  }));
+
+it('the backfill changes the clone first, and then the tenant', () =>
+  withDeployment(async ({ shell, db }) => {
+    const page = pageOf('changing-data');
+    const script = /```js\n(.*?)```/s.exec(page)?.[1] ?? '';
+    const client = resolve('client/index.ts');
+    writeFileSync(`${shell.directory}/backfill.mjs`, script.replace('quorate/client', client));
+    const [rehearse = '', backup = '', backfill = ''] = shellBlocks(page);
+    await db.put('bookings/1', { name: 'Ann' });
+    await db.put('bookings/2', { name: 'Bob', seats: 2 });
+    expect(await shell.run(rehearse)).toMatch(/^\+.*bookings\/1.*"seats":1/m);
+    expect((await db.get('bookings/1'))?.json()).toEqual({ name: 'Ann' });
+    expect(await shell.run(backup + backfill)).toMatch(/found 1 old.*found 0 old/s);
+    expect((await db.get('bookings/1'))?.json()).toEqual({ name: 'Ann', seats: 1 });
+  }));
+
+it('a rehearsal restores a copy of the backups', () =>
+  withDeployment(async ({ shell, db }) => {
+    await db.put('orders/1', 'paid');
+    await backUp(shell);
+    const port = String(await freePort());
+    const [serve = '', ...steps] = blocksOf('disaster-recovery', 'Rehearse a recovery').map(
+      (block) => block.replace('2479', port),
+    );
+    await shell.run(`unset QUORATE_URL QUORATE_TOKEN; export QUORATE_BACKUP_KEYS=${key}
+      mkdir rehearsal; cp -R backups rehearsal/backups
+      ${serve.trim()} > server.log 2>&1 &`);
+    const log = () => shell.run('cat server.log');
+    await expect.poll(log, { timeout: waits.job }).toContain('is listening on');
+    expect(await shell.run(steps.join(''))).toMatch(/orders\/1\s+paid/);
+  }));

@@ -22,12 +22,13 @@ import { R2Files } from '../../../src/backup/r2.ts';
 import { Bucket } from '../../sim/disaster.ts';
 import { backupKey } from '../../support/backup-keys.ts';
 import { withServer } from '../../support/server.ts';
+import { shellBlocks } from '../../support/shell.ts';
 
 const has = (program: string) => !spawnSync(program, ['--version']).error;
 
 function run(shell: string, page: string, word: string, env: object, cwd = tmpdir()) {
-  const blocks = readFileSync(`docs/${page}.md`, 'utf8').match(/(?<=^```sh\n).*?(?=^```)/gms);
-  const script = blocks?.find((block) => block.includes(word)) ?? expect.unreachable();
+  const blocks = shellBlocks(readFileSync(`docs/${page}.md`, 'utf8'));
+  const script = blocks.find((block) => block.includes(word)) ?? expect.unreachable();
   return new Promise<{ code: unknown; errors: string }>((resolve) =>
     execFile(shell, ['-c', script], { cwd, env: { ...process.env, ...env } }, (error, _, errors) =>
       resolve({ code: error?.code ?? 0, errors }),
@@ -83,7 +84,7 @@ describe.skipIf(!has('jose')).each(['sh', 'zsh'].filter(has))('opening a backup 
     }
     const result = await run(
       shell,
-      'reference/operations-reference',
+      'reference/backup-reference',
       'jose jwe',
       { FILE, KEY },
       directory,
