@@ -3,7 +3,7 @@
 /** The procedures in docs/operate that restore or change data work as they are written. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { connectAdmin } from '../../../client/entries/admin.ts';
 import { type Client, connect } from '../../../client/index.ts';
 import { freePort } from '../../support/free-port.ts';
@@ -27,6 +27,9 @@ interface Deployment {
 function withDeployment(use: (deployment: Deployment) => Promise<void>): Promise<void> {
   const shell = new Shell();
   onTestFinished(() => shell.close());
+  // workerd reads secrets from the environment.
+  vi.stubEnv('QUORATE_BACKUP_KEYS', key);
+  onTestFinished(() => void vi.unstubAllEnvs());
   const backups = { BACKUP_EVERY: '1h', BACKUP_TO: `${shell.directory}/backups` };
   const env = { API_TOKEN: token, QUORATE_BACKUP_KEYS: key, ...backups };
   return withServer({ members: 1, env }, async ({ url }) => {
