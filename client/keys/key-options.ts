@@ -27,7 +27,10 @@ export interface WriteOptions extends CallOptions {
 export interface PutOptions extends WriteOptions {
   /** The key expires after this time, unless it is written again. */
   readonly ttl?: Duration | undefined;
-  /** Attaches the key to a lease. The key is deleted when the lease expires or is revoked. */
+  /**
+   * Attaches the key to a lease. The key is deleted when the lease expires or is revoked. With `keep`, the key keeps
+   * its current lease or TTL, and the put throws `key-not-found` if the key is missing or has expired.
+   */
   readonly lease?: string | { readonly id: string } | undefined;
 }
 
@@ -51,6 +54,7 @@ export const keyRules = {
   getMany: { schema: rule.schema, revision: rule.printable, ...rule.call } satisfies Rules<
     GetManyOptions & MaybeTyped
   >,
+  count: readRules,
   put: {
     ttl: rule.duration,
     lease: rule.lease,

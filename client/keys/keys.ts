@@ -5,7 +5,7 @@
 
 import { type Failure, invalid, isCode, QuorateError } from '../errors.ts';
 import { readOptions } from '../read-options.ts';
-import * as rule from '../rules.ts';
+import { textOf } from '../transaction/keys.ts';
 import { transact } from '../transaction/run.ts';
 import type { Transaction } from '../transaction/types.ts';
 import { type ApiRequest, asWrite, type CallOptions, type Calls } from '../transport/calls.ts';
@@ -55,7 +55,16 @@ import {
   type UpdateOptions,
   type WriteOptions,
 } from './key-options.ts';
-import { failedList, type List, type ListOptions, listRules, startList } from './list.ts';
+import {
+  countKeys,
+  failedList,
+  type List,
+  type ListOptions,
+  type ListRange,
+  listRules,
+  readRange,
+  startList,
+} from './list.ts';
 import { encodeForSchema } from './read-back.ts';
 import type { InputOf, MaybeTyped, Schema } from './schema.ts';
 import {
@@ -103,7 +112,7 @@ const txnBytesMax = 4 * 1024 * 1024;
 
 export class Keys {
   protected readonly calls: Calls;
-  /** The default of `get` and `list`. Only a client sets it, because a lock's reads need the current state. */
+  /** The default of `get`, `list` and `count`. Only a client sets it, because a lock's reads need the current state. */
   protected consistency: ReadOptions['consistency'];
   private readonly fence: Readonly<Record<string, string>>;
 
@@ -216,9 +225,12 @@ export class Keys {
   async put(key: Key, given: unknown, options: PutOptions & MaybeTyped = {}): Promise<PutResult> {
     options = readOptions('put', options, keyRules.put);
     const { ttl, lease, schema } = options;
+    if (lease === 'keep' && ttl !== undefined)
+      throw invalid("put() cannot combine lease: 'keep' with a ttl; omit one of them");
+    const leaseId = typeof lease === 'object' ? lease.id : lease;
     const query = queryOf({
       ttl: ttl && wireTtl(ttl),
-      lease: typeof lease === 'object' ? lease.id : lease,
+      lease: lease === 'keep' ? undefined : leaseId,
     });
     this.mayWrite(key);
     const limits = this.calls.begin(options);
@@ -227,9 +239,42 @@ export class Keys {
       ? await within(limits, encodeTyped(schema, given, encodeForSchema(given, what), what))
       : { body: encodeValue(given as Value, what), defaults: [] };
     const request = { method: 'PUT', path: pathOf(key, query), body, shape: putShape } as const;
-    return this.writeKey<WirePutResult>(key, limits, request).then(putResultOf, (error) => {
+    // A key that must not exist has no lease to keep.
+    const written =
+      lease === 'keep' && options.ifRevision !== 0
+        ? this.putKeepingLease(key, body, limits)
+        : this.writeKey<WirePutResult>(key, limits, request).then(putResultOf);
+    return written.catch((error) => {
       throw explainMismatch(error, defaults);
     });
+  }
+
+  /** The route of a single key cannot keep a lease, so this sends a transaction. */
+  private async putKeepingLease(
+    key: Key,
+    value: string | Uint8Array,
+    options: WriteOptions,
+  ): Promise<PutResult> {
+    refuseLarge(value, valueBytesMax, 'value-too-large');
+    const { ifRevision, once = this.calls.settings.once } = options;
+    const then = [{ type: 'put', key, value, lease: 'keep' }] as const;
+    if (ifRevision === undefined)
+      return { revision: (await this.sendTxn({ then }, options)).revision, created: false };
+
+    const end = Uint8Array.of(...encodeKey(key), 0);
+    const txn: Txn = {
+      compare: [{ key, target: 'mod_revision', value: ifRevision }],
+      then,
+      else: [{ type: 'list', start: key, end, keys_only: true }],
+    };
+    const response = await this.sendTxn(txn, { ...options, once: once || true });
+    if (response.succeeded) return { revision: response.revision, created: false };
+    const [found] = response.results;
+    const current_revision = (found?.type === 'list' && found.items?.[0]?.mod_revision) || 0;
+    const code = 'precondition-failed';
+    const message = `${code}: ${textOf(key)} no longer has the revision ${ifRevision}; read it again`;
+    const failure = { code, status: 412, message, details: { current_revision } } as const;
+    throw await this.conflict(key, failure, options);
   }
 
   /**
@@ -305,7 +350,7 @@ export class Keys {
    * output.
    */
   list<T>(
-    range: Exclude<Range, { key: Key }>,
+    range: ListRange,
     options: Omit<ListOptions, 'keysOnly' | 'valueBytes'> & { readonly schema: Schema<T> },
   ): Promise<List<T>> & AsyncIterable<Item<T>>;
   /**
@@ -315,24 +360,34 @@ export class Keys {
    *
    * @example
    * const { items, cursor } = await db.list({ prefix: 'users/' }, { limit: 50 });
-   * for await (const item of db.list({ prefix: 'users/' })) console.log(item.key);
+   * for await (const item of db.list({ prefix: 'users/', start: 'users/m' })) console.log(item.key);
    */
+  list(range: ListRange, options?: ListOptions): Promise<List> & AsyncIterable<Item>;
   list(
-    range: Exclude<Range, { key: Key }>,
-    options?: ListOptions,
-  ): Promise<List> & AsyncIterable<Item>;
-  list(
-    range: Exclude<Range, { key: Key }>,
+    range: ListRange,
     options: ListOptions & MaybeTyped = {},
   ): Promise<List<unknown>> & AsyncIterable<Item<unknown>> {
     try {
-      range = readOptions('list', range, rule.range);
+      const keys = readRange('list', range);
       options = readOptions('list', options, listRules);
       const { consistency = this.consistency } = options;
-      return startList(this.calls, range, { ...options, consistency });
+      return startList(this.calls, keys, { ...options, consistency });
     } catch (error) {
       return failedList(error);
     }
+  }
+
+  /**
+   * Returns the number of keys in a range, with one request that transfers none of them.
+   *
+   * @example
+   * const users = await db.count({ prefix: 'users/' });
+   */
+  async count(range: ListRange, options: ReadOptions = {}): Promise<number> {
+    const keys = readRange('count', range);
+    options = readOptions('count', options, keyRules.count);
+    const { consistency = this.consistency } = options;
+    return countKeys(this.calls, keys, { ...options, consistency });
   }
 
   /**

@@ -1,8 +1,10 @@
 /** Reads a range of keys page by page. */
 
 import { isCode } from '../errors.ts';
+import { readOptions } from '../read-options.ts';
 import type { Rules } from '../rules.ts';
 import * as rule from '../rules.ts';
+import { boundsOf, rangeOf } from '../transaction/keys.ts';
 import type { ApiRequest, Calls } from '../transport/calls.ts';
 import { within } from '../transport/deadline.ts';
 import {
@@ -15,9 +17,25 @@ import {
 } from '../transport/query.ts';
 import { historyReplaced, SameTenant } from '../transport/same-tenant.ts';
 import { inSession } from '../transport/session-reads.ts';
-import { Item, itemShape, type WireItem } from './item.ts';
+import { Item, itemShape, type Key, type WireItem } from './item.ts';
 import type { MaybeTyped } from './schema.ts';
 import { itemOf } from './typed.ts';
+
+/**
+ * The keys with a prefix (`''` for every key), or the keys from `start` to before `end`. With both, it is the keys of
+ * that prefix which lie between those bounds. `start` and `end` are whole keys, which include the prefix.
+ */
+export type ListRange =
+  | { readonly prefix: Key; readonly start?: Key | undefined; readonly end?: Key | undefined }
+  | { readonly start: Key; readonly end?: Key | undefined }
+  | { readonly end: Key };
+
+/** Returns a caller's range as the service takes it, or throws `invalid-value`. */
+export function readRange(method: string, given: ListRange): Range {
+  const range = readOptions(method, given, rule.range);
+  const isCombined = 'prefix' in range && (range.start ?? range.end) !== undefined;
+  return isCombined ? (rangeOf(boundsOf(range)) as Range) : range;
+}
 
 export interface ListOptions extends ReadOptions {
   /** The maximum number of keys. Default: all keys, fetched in as many requests as needed. */
@@ -53,6 +71,7 @@ export interface List<T = Item['value']> {
 
 const pageKeys = 1_000;
 const pageShape = { revision: 'number', items: [itemShape], next_cursor: 'string null' } as const;
+const countShape = { revision: 'number', count: 'number' } as const;
 
 export interface WirePage {
   readonly items: readonly WireItem[];
@@ -90,6 +109,14 @@ export function startList(calls: Calls, range: Range, options: ListOptions & May
 
   const collected = collect();
   return Object.assign(collected, { [Symbol.asyncIterator]: stream });
+}
+
+export async function countKeys(calls: Calls, range: Range, options: ReadOptions): Promise<number> {
+  const read = (all: ReadOptions) => {
+    const query = [rangeQuery(range), readQuery(all), 'count_only=1'].filter(Boolean).join('&');
+    return calls.read<{ count: number; revision: number }>(`/v1/kv?${query}`, countShape, all);
+  };
+  return (await inSession(calls, range, calls.begin(options), read)).count;
 }
 
 /** A list that throws, whether the caller awaits it or iterates over it. */

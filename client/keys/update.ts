@@ -186,7 +186,12 @@ async function editable(item: Item, as: 'json' | 'text', schema?: Schema<unknown
     throw invalid(`the value of ${item.key} is not UTF-8; use get() and put() with bytes`);
   if (!schema && as === 'text') return text;
   const value = schema && (await itemOf(item.toJSON(), schema)).value;
-  const isInexact = inexactNumbersIn(text).length > 0 && parse(text) !== undefined;
+  const isJson = parse(text) !== undefined;
+  if (!schema && !isJson)
+    throw invalid(
+      `the value of ${item.key} is not JSON; to update plain text, pass { as: 'text' }`,
+    );
+  const isInexact = isJson && inexactNumbersIn(text).length > 0;
   if (isInexact && !ArrayBuffer.isView(value))
     throw invalid(`${item.key} contains a number that JavaScript would round; use as: 'text'`);
   return schema ? value : item.json();

@@ -36,15 +36,24 @@ export const textOf = (data: Key): string => (typeof data === 'string' ? data : 
 
 export function boundsOf(range: object): Bounds {
   const given = Object.entries(Object(range)).filter(([, key]) => key !== undefined);
-  const bounds = Object.fromEntries(
+  const bounds: Bounds = Object.fromEntries(
     given.map(([name, key]) => [name, encodeKey(key as Key).toHex()]),
   );
-  const names = Object.keys(bounds);
-  const isPrefix = names.length === 1 && names[0] === 'prefix';
-  const isInterval = names.length > 0 && names.every((name) => name === 'start' || name === 'end');
-  if (!(isPrefix || isInterval) || bounds.end === '')
-    throw invalid('a range must have either a prefix, or a start and a non-empty end');
-  return bounds;
+  if (given.length === 0 || bounds.end === '')
+    throw invalid('a range must have a prefix, a start or an end, and its end must not be empty');
+  return bounds.prefix !== undefined && given.length > 1 ? intervalOf(bounds) : bounds;
+}
+
+/**
+ * The service takes either a prefix or an interval, so this returns the part of the prefix that lies between `start`
+ * and `end`. If there is none, the interval is empty.
+ */
+function intervalOf({ prefix = '', start = '', end = '00' }: Bounds): Bounds {
+  const [first = '00'] = [end, endOfPrefix(prefix)].filter((id) => id !== '00').sort();
+  const from = start > prefix ? start : prefix;
+  if (first === '00' || from < first) return { start: from, end: first };
+  // A token that may read only the prefix may also read this interval.
+  return { start: prefix || first, end: prefix || first };
 }
 
 export function rangeOf(bounds: Bounds): Record<string, Key> {

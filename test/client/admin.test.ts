@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { json, lost, problem, type Responder } from './fake.ts';
+import { simulated } from './simulated.ts';
 
 const acme = { name: 'acme', id: 'acme', revision: 1, state: 'active' };
 
@@ -73,3 +74,19 @@ it('sends nothing that would change another tenant or remove a limit by accident
   expect(urls).toEqual([]);
   expect(() => connectAdmin('https://kv.example.com/t/acme')).toThrow('omit the tenant');
 });
+
+// This comes last, because the clock stays virtual for the rest of the file.
+it('says where ifNotExists belongs', () =>
+  simulated(async ({ serve }) => {
+    const { tenants } = connectAdmin({ fetch: serve }, { token: 'secret' });
+    await tenants.create('acme');
+    const message = expect.stringContaining('tenants.create(name, {}, { ifNotExists: true })');
+    await expect(tenants.create('acme')).rejects.toMatchObject({
+      code: 'tenant-exists',
+      status: 409,
+      message,
+      details: { tenant: { name: 'acme' } },
+    });
+    const misplaced = tenants.create('acme', { ifNotExists: true } as never);
+    await expect(misplaced).rejects.toMatchObject({ code: 'invalid-value', message });
+  }));

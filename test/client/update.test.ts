@@ -69,3 +69,10 @@ test('update outlasts the lowest rate limit', () =>
     await api('PATCH', '/admin/tenants/default', { requests_per_second: 1 });
     for (const expected of [1, 2, 3]) expect(await db.update('n', addOne)).toBe(expected);
   }));
+
+test('the error for plain text names the option that reads it', () =>
+  simulated(async ({ db }) => {
+    await db.put('state', 'open');
+    await expect(db.update('state', () => 'closed')).rejects.toThrow("pass { as: 'text' }");
+    expect(await db.update('state', (text) => `${text}ed`, { as: 'text' })).toBe('opened');
+  }));
