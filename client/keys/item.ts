@@ -35,7 +35,12 @@ const decoder = new TextDecoder('utf-8', { fatal: false, ignoreBOM: true });
 
 const inspect: unique symbol = Symbol.for('nodejs.util.inspect.custom');
 
-/** A key with its value, as it was at `revision`. */
+/**
+ * A key with its value, as it was at `revision`.
+ *
+ * An item is an instance of a class, so Workers RPC refuses it with `DataCloneError`. From an RPC method, return
+ * `item.json()`, `item.text()` or `item.toJSON()` instead.
+ */
 export class Item<T = string | Uint8Array | undefined> {
   /** The key, in base64 if it is not valid UTF-8. `keyBytes` always has the exact bytes. */
   readonly key: string;

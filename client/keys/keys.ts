@@ -406,6 +406,9 @@ export class Keys {
    * return undefined to leave the key unchanged. The key keeps its Workers KV metadata, and its lease
    * unless `ttl` is given. Returns the value that is now stored.
    *
+   * Calls that compete for the key take turns, as transactions do. If conflicts use up its time, the call throws
+   * `precondition-failed` with the key in `details.key`, and has written nothing.
+   *
    * @example
    * const cart = await db.update<string[]>('carts/ann', (items = []) => [...items, 'tea']);
    */
@@ -459,6 +462,28 @@ export class Keys {
    * Runs `work` as if no other client were active, and returns its result. Its writes take effect
    * together when it returns, and not at all if it throws. After a conflict, `work` runs again.
    * `timeout` and `signal` cover all runs.
+   *
+   * A transaction that only reads runs again only if its revision was compacted, or if a key with a TTL or lease
+   * has disappeared meanwhile.
+   *
+   * The client pauses for up to a second between runs. The leader then delays the first read until the callers
+   * ahead of it have committed. A caller that dies during its turn delays the others by a second, and so can a call
+   * of `db.update` inside `work`.
+   *
+   * Each conflict passes a `retry` event to `onEvent`. That event's `error`, like a thrown `txn-conflict`, has a
+   * key that changed in `details.key`. That field may be absent if the transaction has read very many or very long
+   * keys.
+   *
+   * A transaction takes one request for the reads that start together, as in `Promise.all`, and one for its writes.
+   * Each read that waits for an earlier one adds a request, or two if it returns a key with a TTL or lease while
+   * the tenant is changing. A `create` that fails adds one, which reads the existing item. A request carries up to
+   * 128 reads, and a key that was already read or listed needs none.
+   *
+   * Each commit, even a failed one, counts as an idempotent write. If its response is lost, the client resends only
+   * the commit, which takes effect once. If no retry gets the stored response, or the tenant may have forgotten it,
+   * the outcome is `unknown`.
+   *
+   * A token needs permission only for the keys and ranges that the transaction uses, unless it queries.
    *
    * @example
    * await db.transaction(async (tx) => {

@@ -141,7 +141,7 @@ class Reference {
         throw new Error(`${name} in ${member.getSourceFile().fileName} needs a comment and a type`);
       const type = oneLine(member.type.getText());
       const shown = member.postfixToken ? type.replace(/ \| undefined(?=$| \| \()/, '') : type;
-      return [code(name), this.linked(shown), text];
+      return [code(name), this.linked(shown), text.replaceAll('\n\n', ' ')];
     });
     return rows.length > 0 ? table([heading, 'Type', 'Description'], rows) : '';
   }

@@ -66,5 +66,9 @@ export function commentOf(node: Node): Comment {
   const source = node.jsDoc?.at(-1)?.getText() ?? '';
   const body = source.replace(/^\/\*\*|\*\/$/g, '').replace(/^ *\* ?/gm, '');
   const [text = '', example] = body.split(/^@example\n/m);
-  return { text: text.trim().replace(/\s+/g, ' '), example: example?.trim() };
+  const paragraphs = text
+    .trim()
+    .split(/\n\n+/)
+    .map((each) => each.replace(/\s+/g, ' '));
+  return { text: paragraphs.join('\n\n'), example: example?.trim() };
 }

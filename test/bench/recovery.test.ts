@@ -1,6 +1,6 @@
 // @module-tag long
 /**
- * `bench:wan`: the recovery time after a lost leader (docs/develop/wide-area.md) is the sum of the
+ * `bench:wan`: the recovery time after a lost leader (docs/reference/benchmarks.md) is the sum of the
  * detection, the check and three round trips. Tested for a group of three and a group of five, in
  * virtual time.
  */

@@ -1,5 +1,5 @@
 // @module-tag nightly
-/** Checks the advice about hibernating stores in docs/develop/wide-area.md, in virtual time. */
+/** Checks the advice about hibernating stores in docs/reference/regions-reference.md, in virtual time. */
 import { expect, it } from 'vitest';
 import { applications, withSite } from '../../bench/app/applications.ts';
 import { bundleFile } from '../../bench/app/bundle.ts';

@@ -80,6 +80,7 @@ test.for<[() => Promise<unknown>, string]>([
   [() => db.put('k', 2), 'removed'],
   [() => db.transaction((tx) => tx.put('k', 2)), 'removed'],
   [() => db.transaction((tx) => tx.put('k', 2, { lease: 'keep' })), 'kept'],
+  [() => db.put('k', 2, { lease: 'keep' }), 'kept'],
   [() => db.update('k', () => 2), 'kept'],
   [() => db.update('k', () => 2, { ttl: '2h' }), 'replaced'],
   [() => db.update('k', () => 2, { ttl: null }), 'removed'],

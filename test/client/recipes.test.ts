@@ -23,7 +23,7 @@ test('the page has a recipe under each heading', () => {
 
 const first = program.split('\n').slice(2).join('\n');
 
-const guideExamples = ['client', 'transactions']
+const guideExamples = ['client', 'locks', 'transactions']
   .flatMap((name) => readFileSync(`docs/develop/${name}.md`, 'utf8').split(/^#+ /m))
   .flatMap((section) =>
     [

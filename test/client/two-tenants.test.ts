@@ -1,11 +1,11 @@
-/** The recipe in docs/develop/wide-area.md gives local reads and quick writes together, in virtual time. */
+/** The recipe in docs/reference/regions-reference.md gives local reads and quick writes together, in virtual time. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { Deployment } from '../../bench/wan/deployment.ts';
 import { connectAdmin } from '../../client/entries/admin.ts';
 import { type Client, connect } from '../../client/index.ts';
 
-const section = readFileSync('docs/develop/wide-area.md', 'utf8').split(
+const section = readFileSync('docs/reference/regions-reference.md', 'utf8').split(
   '### Local reads with quick writes',
 )[1];
 const [setup, use] = [...(section ?? '').matchAll(/```js\n([\s\S]*?)```/g)].map(([, code]) => code);

@@ -53,7 +53,8 @@ test.each([
 });
 
 test('a search for a maximum finds the limits', () => {
-  expect(first('max transaction size')).toBe('Limits');
+  const [best] = search('max transaction size');
+  expect([best?.chapter.name, best?.section.title]).toEqual(['limits', 'Transactions']);
 });
 
 test('a search for a feature does not start with its benchmarks', () => {

@@ -1,5 +1,5 @@
 /**
- * `quorate/testing` starts a real server for an application's tests (docs/develop/client.md). It
+ * `quorate/testing` starts a real server for an application's tests (docs/reference/testing-reference.md). It
  * works with any test runner on Node.
  *
  *   const server = await startServer();

@@ -191,7 +191,7 @@ const mistakes: Record<string, (tx: any) => unknown> = {
   'a range to delete': (tx) => tx.delete({ prefix: 'a' }),
   'a list without a range': (tx) => tx.list({}),
   'a list of a string': (tx) => tx.list('a'),
-  'a prefix with an end': (tx) => tx.list({ prefix: 'a', end: 'b' }),
+  'an empty end': (tx) => tx.list({ prefix: 'a', end: '' }),
   'a limit of 0': (tx) => tx.list({ prefix: 'a' }, { limit: 0 }),
   'keys that are no array': (tx) => tx.getMany('ab'),
   'an empty key': (tx) => tx.get(''),

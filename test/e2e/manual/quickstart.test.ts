@@ -70,13 +70,16 @@ it('both pages use one server, whose console shows three members', async () => {
   const others = blocks.flatMap(({ commands }) => commands).filter((text) => !isRequest(text));
   const KV = `http://127.0.0.1:${port}`;
   expect(others).toEqual([
+    'npm run create -- ../my-app',
+    'cd ../my-app',
+    'npm test',
+    'npm start',
     'npm start',
     failover,
     'npm test',
-    'npm run create -- ../my-app',
+    `KV=${KV}`,
     'npm install',
     wranglerDev,
-    `KV=${KV}`,
   ]);
   const server = runInTerminal('npm start', { PORT: port, DATA_DIR: temporaryDirectory() });
   await expect.poll(() => server.stdout + server.stderr, slow).toContain(`is listening on ${KV}`);

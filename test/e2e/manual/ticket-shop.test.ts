@@ -12,14 +12,17 @@ import { expect, it, onTestFinished } from 'vitest';
 import { clientScriptModule } from '../../../scripts/build-client-script.ts';
 import { workerBuild } from '../../../scripts/build-worker.ts';
 import { isBrowserMissing, openBrowser, withPage } from '../../support/browser.ts';
+import { saveFiles } from '../../support/documented-workers.ts';
 
-const steps = readFileSync('docs/start/ticket-shop.md', 'utf8').split('\n## ').slice(1);
+const steps = readFileSync('docs/start/ticket-shop.md', 'utf8')
+  .replace(/^ {3}/gm, '')
+  .split('\n## ')
+  .slice(1);
 const project = mkdtempSync(join(tmpdir(), 'quorate-shop-'));
 
 /** Saves a step's files, and restarts the Worker with its data. */
 async function start(step: string): Promise<Miniflare> {
-  for (const [, name = '', text = ''] of step.matchAll(/^`([\w.]+)`:\n\n```[jt]s\n(.*?)^```/gms))
-    writeFileSync(join(project, name), text);
+  saveFiles(step, project);
   const { outputFiles } = await build({
     ...workerBuild,
     entryPoints: [join(project, 'worker.ts')],
@@ -81,10 +84,10 @@ async function expectLivePage(step: string, url: URL): Promise<void> {
   });
 }
 
-it('the shop sells tickets, limits each buyer, shows its sales live, survives a rush, and takes payments', async () => {
+it('the shop sells tickets, limits each buyer, shows its sales live, survives a rush, takes payments and reports them', async () => {
   onTestFinished(() => rmSync(project, { recursive: true }));
   writeFileSync(join(project, 'script.js'), await clientScriptModule());
-  expect(steps).toHaveLength(6);
+  expect(steps).toHaveLength(7);
   for (const step of steps) {
     const worker = await start(step);
     try {

@@ -33,7 +33,7 @@ import {
 import { workersKvItem } from '../../../src/transfer/json-item.ts';
 import { GrpcClient } from '../../support/bridge.ts';
 import { isBrowserMissing } from '../../support/browser.ts';
-import { moduleIn, sessionWorker, workerIn } from '../../support/documented-workers.ts';
+import { moduleIn, saveFiles, sessionWorker, workerIn } from '../../support/documented-workers.ts';
 import { freePort } from '../../support/free-port.ts';
 import { previewFrom } from '../../support/preview-api.ts';
 import { checkCustomersExample } from '../manual/customers-example.ts';
@@ -324,9 +324,7 @@ function createProject(
 }
 
 function saveCodeBlocks(page: string, project: string): void {
-  const markdown = readFileSync(join(root, page), 'utf8');
-  for (const [, name = '', text = ''] of markdown.matchAll(/^`([\w.]+)`:\n\n```\w+\n(.*?)^```/gms))
-    writeFileSync(join(project, name), text);
+  saveFiles(readFileSync(join(root, page), 'utf8'), project);
 }
 
 async function runVitest(cwd: string, ...filters: string[]): Promise<string> {
@@ -409,8 +407,8 @@ describe('the package quorate', () => {
     expect(await runVitest(project)).toContain('1 passed');
   });
 
-  it("copies any value and metadata back to Workers KV with that page's script", async () => {
-    const project = createProject({ page: 'develop/migrating-from-workers-kv.md' });
+  it("copies any value and metadata back to Workers KV with the manual's script", async () => {
+    const project = createProject({ page: 'reference/kv-reference.md' });
     const config = join(project, 'back.jsonc');
     writeFileSync(
       config,
@@ -492,8 +490,8 @@ describe('the package quorate', () => {
     const project = createProject({ example: 'starter', page: 'develop/scheduled-work.md' });
     const page = readFileSync(join(root, 'docs/develop/scheduled-work.md'), 'utf8');
     const config = join(project, 'wrangler.jsonc');
-    const database = /^"d1_databases".*/m.exec(page);
-    writeFileSync(config, readFileSync(config, 'utf8').replace('"main"', `${database}, "main"`));
+    const database = /"d1_databases".*/.exec(page);
+    writeFileSync(config, readFileSync(config, 'utf8').replace('"main"', `${database} "main"`));
     expect(await runVitest(project)).toContain('1 passed');
   });
 
@@ -507,9 +505,9 @@ describe('the package quorate', () => {
     300_000,
   );
 
-  it('passes the tests of docs/develop/client.md', async () => {
+  it('passes the tests of docs/reference/testing-reference.md', async () => {
     const project = createProject({
-      page: 'develop/client.md',
+      page: 'reference/testing-reference.md',
       example: 'service-binding',
     });
     saveCodeBlocks('examples/service-binding/README.md', project);
