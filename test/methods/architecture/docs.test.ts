@@ -45,6 +45,12 @@ describe('the documentation', () => {
     expect(broken).toEqual([]);
   });
 
+  it('sends no user to the design decisions, which `/docs` does not serve', () => {
+    const pages = find('docs/{start,develop,operate,etcd,reference}/*.md');
+    expect(pages.length).toBeGreaterThan(30);
+    expect(pages.filter((page) => read(page).includes('](../decisions/'))).toEqual([]);
+  });
+
   it('has every page and section that the console links to', () => {
     const links = find('console/**/*.tsx').flatMap((source) => [
       ...read(source).matchAll(/docs\/#\/([\w-]+)\/([\w-]*)/g),
@@ -57,14 +63,19 @@ describe('the documentation', () => {
     expect(broken.map(([link]) => link)).toEqual([]);
   });
 
-  it('has every page that a comment refers to', () => {
+  it('has every page and section that a comment refers to', () => {
     const sources = find(
       '{cli,client,console,etcd,self-hosted,src,test,scripts,bench,examples}/**/*.{ts,proto,js,mjs}',
     );
+    const reference =
+      /(?<![\w/])((?:docs\/[\w/-]+|(?:client|etcd|self-hosted|src)[\w/-]*\/README)\.md)\b(?:#([\w-]+))?/g;
     const broken = sources.flatMap((source) =>
-      [...read(source).matchAll(/(?<![\w/])docs\/[\w/-]+\.md\b/g)]
-        .filter(([page]) => !existsSync(join(root, page)))
-        .map(([page]) => `${source}: ${page}`),
+      [...read(source).matchAll(reference)]
+        .filter(
+          ([, page = '', id]) =>
+            !existsSync(join(root, page)) || (id && !headingsOf(page).includes(id)),
+        )
+        .map(([link]) => `${source}: ${link}`),
     );
     expect(sources.length).toBeGreaterThan(100);
     expect(broken).toEqual([]);
