@@ -91,7 +91,8 @@ async function addNode(connection: Connection, name: string, url: string): Promi
   );
 }
 
-async function removeNode(connection: Connection, node: string): Promise<void> {
+/** Returns the exit code. */
+async function removeNode(connection: Connection, node: string): Promise<number> {
   const cluster = adminEndpoint(connection);
   const { nodes } = await listNodes(cluster);
   const found = nodes.find(({ name, url }) => name === node || url === URL.parse(node)?.origin);
@@ -101,7 +102,10 @@ async function removeNode(connection: Connection, node: string): Promise<void> {
     await callGateway(cluster, 'write', '/v3/cluster/member/remove', { ID });
   // The removed node may be the one that this command calls.
   const left = await listNodes(cluster).catch(() => null);
-  if (left?.nodes.some(({ url }) => url === found.url))
+  if (left?.nodes.some(({ url }) => url === found.url)) {
     warn(`${node} is still listed${left.risk ? `: ${left.risk}` : ''}`);
-  else print(connection.isJson, { removed: found.url }, [[`removed ${node}`]]);
+    return 4;
+  }
+  print(connection.isJson, { removed: found.url }, [[`removed ${node}`]]);
+  return 0;
 }
