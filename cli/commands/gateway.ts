@@ -37,7 +37,8 @@ export async function callGateway<T>(
 ): Promise<T> {
   const transport = settings.binding ?? globalThis;
   const binding: typeof settings.binding = {
-    fetch: async (...request) => asProblem(await transport.fetch(...request), kind === 'write'),
+    fetch: async (...request) =>
+      asProblem((await transport.fetch(...request)) as Response, kind === 'write'),
   };
   const seconds = Math.max(1, Math.floor((timeoutMs - replyMarginMs) / 1_000));
   const headers = { 'grpc-timeout': `${seconds}S` };
