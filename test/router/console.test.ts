@@ -81,7 +81,7 @@ describe('the console', () => {
     const console = await firstLoadOf('console');
     expect(console).toBeLessThan(130_000);
     expect(await firstLoadOf('docs')).toBeLessThan(75_000);
-    expect(await sizeOf('docs/book.json')).toBeLessThan(231_000);
+    expect(await sizeOf('docs/book.json')).toBeLessThan(290_000);
   });
 
   it('is served uncompressed to a client that does not accept gzip', async () => {

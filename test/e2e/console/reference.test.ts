@@ -80,7 +80,7 @@ describe.skipIf(isBrowserMissing)('the reference', () => {
     withPage(browser, `${server.url}/docs/`, async (page) => {
       await page.setViewportSize({ width: 390, height: 800 });
       const contents = page.getByRole('navigation', { name: 'Contents' });
-      await contents.getByRole('link', { name: 'Scheduled work' }).waitFor();
+      await contents.getByRole('link', { name: 'Scheduled work', exact: true }).waitFor();
       await page.getByRole('searchbox').fill('take a lock');
       const result = contents.getByRole('link', { name: /^Take a lock/ }).first();
       await result.click();
