@@ -1,7 +1,7 @@
 /** `quorate compact`: deletes a tenant's history. */
 
 import type { Command } from 'commander';
-import type { Connection } from './connection.ts';
+import { type Connection, requireYes } from './connection.ts';
 import { callGateway } from './gateway.ts';
 import { print, table } from './output.ts';
 import { requestJson } from './requests.ts';
@@ -14,12 +14,14 @@ export function defineCompact(program: Command): void {
     program
       .command('compact <revision>')
       .description('permanently delete the history before a revision, or all of it with "current"')
-      .option(
-        '--clear-alarm',
-        'then clear the alarm NOSPACE, so that a full tenant accepts writes',
-      ),
+      .option('--clear-alarm', 'then clear the alarm NOSPACE, so that a full tenant accepts writes')
+      .option('--yes', 'confirm the deletion; without it, the command changes nothing'),
     'quorate compact current --tenant acme --clear-alarm',
-    async (connection, given: string, { clearAlarm }: { clearAlarm?: true }) => {
+    async (connection, given: string, { clearAlarm, yes }: { clearAlarm?: true; yes?: true }) => {
+      if (!/^(current|[1-9]\d*)$/.test(given))
+        throw new Error(`"${given}" is not a revision; give a positive number, or "current"`);
+      const history = given === 'current' ? 'whole history' : `history before revision ${given}`;
+      requireYes(connection, yes, `deletes the ${history}`);
       const body = { revision: await revisionOf(connection, given), physical: true };
       const report = await requestJson(connection, 'POST', '/v1/compact', body).catch((error) => {
         // A repeated command must still reach the alarm.
@@ -33,9 +35,7 @@ export function defineCompact(program: Command): void {
 }
 
 async function revisionOf(connection: Connection, given: string): Promise<number> {
-  if (/^\d+$/.test(given)) return Number(given);
-  if (given !== 'current')
-    throw new Error(`${given} is not a revision; give a number, or "current"`);
+  if (given !== 'current') return Number(given);
   const path = '/v1/kv?prefix=&limit=1&keys_only=true';
   return (await requestJson<{ revision: number }>(connection, 'GET', path)).revision;
 }

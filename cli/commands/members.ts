@@ -1,8 +1,9 @@
 /** `quorate members`: lists and changes the members of a tenant, and recovers a lost quorum. */
 
 import type { Command } from 'commander';
+import { etcdErrors } from '../../src/common/protocol/errors.ts';
 import type { V1 } from '../../src/common/protocol/responses/v1.ts';
-import { type Connection, withConnection } from './connection.ts';
+import { type Connection, requireYes, withConnection } from './connection.ts';
 import { warn } from './flags.ts';
 import { memberTable, print, table } from './output.ts';
 import { requestJson } from './requests.ts';
@@ -60,7 +61,12 @@ export function defineMembers(program: Command): void {
     members.command('move-leader <member>').description('transfer leadership to this voter'),
     'quorate members move-leader 2',
     async (connection, member: string) => {
-      const report = await requestJson(connection, 'POST', '/v1/leader', { to: memberId(member) });
+      const body = { to: memberId(member) };
+      const report = await requestJson(connection, 'POST', '/v1/leader', body).catch((error) => {
+        if (error.message.includes(etcdErrors.BadLeaderTransferee.message))
+          error.message += '; choose a voter that `quorate status` shows as ok';
+        throw error;
+      });
       print(connection.isJson, report, table([report], ['leader']));
     },
   );
@@ -73,6 +79,7 @@ export function defineMembers(program: Command): void {
         'after a recovery from that member, erase <member> instead, so that it can be added again',
       )
       .option('--group <id>', 'the ID of the old group (default: the member’s, from its status)')
+      .option('--yes', 'confirm the loss of data; without it, the command changes nothing')
       .addHelpText('after', recoverHelp),
     'quorate members recover 1 --tenant acme',
     recover,
@@ -96,11 +103,18 @@ async function groupOf(connection: Connection, place: number): Promise<string> {
 async function recover(
   connection: Connection,
   member: string,
-  flags: { readonly successor?: string; readonly group?: string },
+  flags: { readonly successor?: string; readonly group?: string; readonly yes?: true },
 ): Promise<void> {
   const place = memberId(member);
   const successor = flags.successor === undefined ? undefined : memberId(flags.successor);
   const group = flags.group ?? (await groupOf(connection, place));
+  requireYes(
+    connection,
+    flags.yes,
+    successor === undefined
+      ? `discards the writes that member ${place} lacks, deletes the history, and erases the other members`
+      : `erases the data of member ${place}`,
+  );
   const body = { place, group, successor };
   const report = await requestJson<V1['recovered']>(connection, 'POST', '/v1/recover', body);
   print(connection.isJson, report, memberTable([report], ['group']));

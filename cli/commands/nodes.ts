@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import { etcdErrors } from '../../src/common/protocol/errors.ts';
 import type { V1 } from '../../src/common/protocol/responses/v1.ts';
-import { type Connection, withConnection } from './connection.ts';
+import { type Connection, flagsOf, withConnection } from './connection.ts';
 import { warn } from './flags.ts';
 import { callGateway } from './gateway.ts';
 import { print, table } from './output.ts';
@@ -73,6 +73,8 @@ async function addNode(connection: Connection, name: string, url: string): Promi
     );
   await callGateway(cluster, 'write', '/v3/cluster/member/add', { peerURLs: [url] }).catch(
     (error: Error) => {
+      if (error.message.includes(etcdErrors.MemberNotEnoughStarted.message))
+        error.message += '; start or remove the nodes that `quorate nodes` does not list as ready';
       // An earlier attempt has added the node.
       if (!error.message.includes(etcdErrors.PeerURLExist.message)) throw error;
     },
@@ -92,12 +94,24 @@ async function addNode(connection: Connection, name: string, url: string): Promi
 }
 
 /** Returns the exit code. */
-async function removeNode(connection: Connection, node: string): Promise<number> {
+async function removeNode(
+  connection: Connection,
+  node: string,
+  _flags: object,
+  command: Command,
+): Promise<number> {
+  // Whoever passes --tenant expects that the other tenants keep their members.
+  if (flagsOf(command).tenant !== undefined)
+    throw new Error(
+      '--tenant cannot limit quorate nodes remove to one tenant; omit the flag, or use `quorate members set`',
+    );
   const cluster = adminEndpoint(connection);
   const { nodes } = await listNodes(cluster);
   const found = nodes.find(({ name, url }) => name === node || url === URL.parse(node)?.origin);
   if (!found)
-    throw new Error(`the cluster has no node ${node}; run \`quorate nodes\` to list them`);
+    throw new Error(
+      `the cluster has no node ${node}; pass a name or URL that \`quorate nodes\` lists`,
+    );
   for (const { ID } of (await listMembers(cluster)).filter((member) => hasUrl(member, found.url)))
     await callGateway(cluster, 'write', '/v3/cluster/member/remove', { ID });
   // The removed node may be the one that this command calls.

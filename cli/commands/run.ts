@@ -102,7 +102,10 @@ export function explainError(error: Error): string {
 }
 
 function adviceFor(error: Error): string {
-  if (!(error instanceof QuorateError) || error.code !== 'permission-denied') return '';
+  if (!(error instanceof QuorateError)) return '';
+  if (error.code === 'future-revision')
+    return '; check --tenant, and run `quorate status` to see the current revision';
+  if (error.code !== 'permission-denied') return '';
   return error.message.includes('client certificate rejected')
     ? '; pass a trusted certificate with --cert and --key (in `quorate migrate`: --server-cert and --server-key)'
     : '; run `quorate whoami` to see your permissions';

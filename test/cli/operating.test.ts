@@ -53,6 +53,7 @@ it('`tenants create` prints the ID, and `tenants backups --now` waits for the la
         out: expect.stringContaining(`.r${revision}.snapshot`),
       });
     }
+    expect((await quorate('tenants backups misspelled --now')).code).toBe(4);
   });
 });
 
@@ -64,7 +65,12 @@ it('`members move-leader`, `compact` and the refusals outside a cluster', () =>
     await db.put('key', 'new');
     expect(await quorate('members move-leader 2')).toMatchObject({ code: 0, out: 'leader\n2' });
     expect(JSON.parse((await quorate('members --json')).out).leader).toBe(2);
+    expect((await quorate('members move-leader 9')).err).toContain('choose a voter');
     expect(await quorate('members recover 1')).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/tenant default.*member 1 lacks.*--yes/),
+    });
+    expect(await quorate('members recover 1 --yes')).toMatchObject({
       code: 1,
       err: expect.stringContaining('has a quorum'),
     });
@@ -75,10 +81,16 @@ it('`members move-leader`, `compact` and the refusals outside a cluster', () =>
       return (await fetch(path, { ...init, body: JSON.stringify(body) })).text();
     };
     await gateway({ action: 'ACTIVATE', alarm: 'NOSPACE', memberID: '1' });
-    expect(await quorate('compact current')).toMatchObject({ code: 0 });
+    expect(await quorate('compact current --tenant default')).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/tenant default.*whole history.*--yes/),
+    });
+    expect((await db.get('key', { revision }))?.text()).toBe('old');
+    expect((await quorate('compact 999 --yes')).err).toContain('to see the current revision');
+    expect(await quorate('compact current --yes')).toMatchObject({ code: 0 });
     await expect(db.get('key', { revision })).rejects.toMatchObject({ code: 'compacted' });
     expect(await gateway({})).toContain('NOSPACE');
-    expect(await quorate('compact current --clear-alarm')).toMatchObject({ code: 0 });
+    expect(await quorate('compact current --clear-alarm --yes')).toMatchObject({ code: 0 });
     expect(await gateway({})).not.toContain('NOSPACE');
     expect(await quorate('compact all')).toMatchObject({ code: 2 });
 
@@ -115,6 +127,7 @@ it('`nodes` adds and removes a node, and `members recover` survives the loss of 
     .poll(async () => (await quorate('nodes')).out, { timeout: waits.job })
     .toMatch(/^d +\S+ +ready$/m);
   await succeeds('status --wait');
+  expect((await quorate('nodes remove d --tenant acme')).err).toContain('--tenant cannot limit');
   expect(await succeeds('nodes remove d')).toMatchObject({ out: 'removed d' });
   expect(await quorate('nodes remove d')).toMatchObject({ code: 2 });
   await succeeds('status --wait');
@@ -124,7 +137,7 @@ it('`nodes` adds and removes a node, and `members recover` survives the loss of 
     const status = await quorate(`status --json --tenant ${tenant}`);
     const { members } = JSON.parse(status.out);
     const { place } = members.find(({ groupId }: { groupId?: string }) => groupId);
-    expect(await quorate(`members recover ${place} --tenant ${tenant}`)).toMatchObject({
+    expect(await quorate(`members recover ${place} --tenant ${tenant} --yes`)).toMatchObject({
       code: 0,
       err: expect.stringContaining(`--successor ${place} --group `),
     });

@@ -140,6 +140,24 @@ it('backups mentions a round in progress', async () => {
   expect(errors).toContain('A round of backups is in progress');
 });
 
+it.each([
+  { failures: [1, 1], code: 0 },
+  { failures: [1, 2], code: 4 },
+])(
+  'backups --now exits with $code if rounds never pause, and the failures are $failures',
+  async ({ failures, code }) => {
+    const result = await tenants('backups --now', (request) => {
+      if (request.includes('/admin/jobs')) {
+        const job = { kind: 'backups', failures: failures.shift(), error: 'the bucket is gone' };
+        return [200, { items: [job], next_cursor: null }];
+      }
+      const schedule = { next_round_at: null, request_pending: failures.length > 0 };
+      return [200, { items: [], next_cursor: null, schedule }];
+    });
+    expect(result.code).toBe(code);
+  },
+);
+
 it('a restore names the command that brings the previous data back', async () => {
   const restored = { group: '_1', revision: 2, replaced: { id: 'acme', was_empty: false } };
   const { errors } = await tenants('restore acme acme/x.snapshot --replace', () => [200, restored]);

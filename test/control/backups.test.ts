@@ -139,6 +139,7 @@ test('POST /admin/backups starts the next round early, but leaves a running roun
     keep: null,
     destination: 'the bucket QUORATE_BACKUPS',
     next_round_at: expect.stringMatching(/:00:00/),
+    request_pending: false,
   });
 
   advanceClock(minute);
@@ -150,6 +151,18 @@ test('POST /admin/backups starts the next round early, but leaves a running roun
   await fleet.runJobs();
   expect((await savedTenants()).filter((name) => name === 'shop')).toHaveLength(2);
   expect(await schedule()).toEqual(waiting);
+});
+
+test('the status shows the end of a requested round, even if the next round follows at once', async () => {
+  const schedule = async () => (await send('GET', '/admin/backups/status')).json.schedule;
+  await fleet.run(scheduleBackups(env()));
+  await fleet.runJobs();
+  advanceClock(minute);
+  await send('POST', '/admin/backups');
+  expect(await schedule()).toMatchObject({ next_round_at: null, request_pending: true });
+  await fleet.runJobs();
+  advanceClock(hour);
+  expect(await schedule()).toMatchObject({ next_round_at: null, request_pending: false });
 });
 
 test('a request that arrives while a round commits its end still gets its own round', async () => {

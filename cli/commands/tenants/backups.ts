@@ -95,17 +95,28 @@ export function defineBackup(tenants: Command): void {
 
 const pollMs = 1_000;
 
+async function failingRound(connection: Connection): Promise<Json | undefined> {
+  const jobs = await listAll(connection, '/admin/jobs', { failing: '1' });
+  return jobs.find(({ kind }) => kind === 'backups');
+}
+
 /** Starts a round of backups, and waits for it. Returns false if the round has failed, or if --timeout has passed. */
 async function backUpNow(connection: Connection): Promise<boolean> {
   const untilMs = performance.now() + (connection.timeoutMs ?? Number.POSITIVE_INFINITY);
+  const earlier = await failingRound(connection);
   await requestJson({ ...adminEndpoint(connection), waits: true }, 'POST', '/admin/backups');
   console.error('Waiting for a round of backups, which continues if you interrupt this command.');
   while (performance.now() < untilMs) {
     await sleep(pollMs);
-    if ((await backupStatusOf(connection)).schedule?.next_round_at) return true;
-    const jobs = await listAll(connection, '/admin/jobs', { failing: '1' });
-    const failing = jobs.find(({ kind }) => kind === 'backups');
-    if (!failing) continue;
+    const { schedule } = await backupStatusOf(connection);
+    // Rounds that outlast their interval never pause, so they have no `next_round_at`.
+    if (schedule === null) break;
+    if (schedule?.request_pending === false || schedule?.next_round_at) return true;
+    const failing = await failingRound(connection);
+    // The cause of a failure from before the request may have been fixed.
+    const isOld =
+      failing?.failing_since === earlier?.failing_since && failing?.failures === earlier?.failures;
+    if (!failing || isOld) continue;
     warn(`${failing.error}. The service keeps trying.`);
     break;
   }
@@ -170,7 +181,8 @@ export function defineBackups(tenants: Command): void {
           warn(futureWarning(String(backup)));
       reportStatus(status);
       const code = check ? reportChecked(items) : 0;
-      return isSaved && !(now && items.some(({ fault }) => fault)) ? code : 4;
+      const isMissing = items.some(({ fault }) => fault) || (name && items.length === 0);
+      return isSaved && !(now && isMissing) ? code : 4;
     },
   );
 }

@@ -28,6 +28,8 @@ const requestSchema = v.object({
   sinceMs: v.number(),
   /** Another round was in progress, and the requested one has not begun. */
   isQueued: v.boolean(),
+  /** No round that began after the request has ended yet. */
+  isPending: v.optional(v.boolean()),
 });
 
 type BackupRequest = v.InferOutput<typeof requestSchema>;

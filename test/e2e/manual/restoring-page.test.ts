@@ -84,19 +84,23 @@ it('copying keys back leaves the other keys, and erasing the copy leaves the bac
     await shell.run('test -f "backups/$BACKUP"');
   }));
 
-it('the backfill changes the clone first, and then the tenant', () =>
-  withDeployment(async ({ shell, db }) => {
+it('the backfill changes the clone first, then the tenants, and can be undone', () =>
+  withDeployment(async ({ shell, url, db }) => {
     const page = pageOf('changing-data');
     const script = /```js\n(.*?)```/s.exec(page)?.[1] ?? '';
     const client = resolve('client/index.ts');
     writeFileSync(`${shell.directory}/backfill.mjs`, script.replace('quorate/client', client));
-    const [rehearse = '', backup = '', backfill = ''] = shellBlocks(page);
+    const [rehearse = '', backup = '', backfill = '', all = '', ...undo] = shellBlocks(page);
     await db.put('bookings/1', { name: 'Ann' });
     await db.put('bookings/2', { name: 'Bob', seats: 2 });
     expect(await shell.run(rehearse)).toMatch(/^\+.*bookings\/1.*"seats":1/m);
     expect((await db.get('bookings/1'))?.json()).toEqual({ name: 'Ann' });
     expect(await shell.run(backup + backfill)).toMatch(/found 1 old.*found 0 old/s);
     expect((await db.get('bookings/1'))?.json()).toEqual({ name: 'Ann', seats: 1 });
+    await connectAdmin(url, { token }).tenants.update('acme-rehearsal', { state: 'suspended' });
+    expect(await shell.run(`${all.trim()} 2>&1`)).not.toContain('suspended');
+    await shell.run(undo.join('').replace(' --dry-run', ''));
+    expect((await db.get('bookings/1'))?.json()).toEqual({ name: 'Ann' });
   }));
 
 it('a rehearsal restores a copy of the backups', () =>

@@ -126,6 +126,8 @@ export const adminSchemas = {
         keep: v.nullable(v.string()),
         destination: v.nullable(v.string()),
         next_round_at: v.nullable(v.string()),
+        /** Version 0.13.0 omits it. */
+        request_pending: v.optional(v.boolean()),
       }),
     ),
     /** The id in the names of this deployment's registry backups. */
