@@ -26,7 +26,8 @@ import { type GroupRequest, type GroupResult, type InFlight, refused } from './r
 import { LeaderSearch } from './search.ts';
 
 export async function sendToLeader(request: GroupRequest): Promise<GroupResult> {
-  const { env, tenant, op, deadline, timer = new RequestTimer() } = request;
+  const { env, tenant, op, deadline } = request;
+  const timer = request.timer ?? request.client?.timer ?? new RequestTimer();
   const group = groupOf(tenant);
   const { hint } = group;
   const startedMs = steadyMs();
@@ -84,9 +85,9 @@ export async function readIfFounded(request: GroupRequest): Promise<GroupResult>
 const isAboutMembers = ({ op }: GroupRequest) => op.case === 'ping' || op.case === 'maintenance';
 
 function canSendDirectly(request: GroupRequest, group: Group, hint: LeaderHint) {
-  const { env, kind, op, repeatable } = request;
-  // The search counts the copies of a write that may be repeated, and knows the other members.
-  if (kind === 'serializable' || repeatable || viaOf(request, group) !== 'leader') return false;
+  const { env, kind, op } = request;
+  // Only the search knows the other members.
+  if (kind === 'serializable' || viaOf(request, group) !== 'leader') return false;
   // The search also records the spans of a sampled request.
   if (env.trace?.isSampled || hint.suspect) return false;
   const counted = rateBucketOf(op);

@@ -1,6 +1,6 @@
 /** Scheduled calls in pages (rules 22) are the same state as calls in rows of their own (rules 21). */
 import { expect, test } from 'vitest';
-import { hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
+import { hasOnlyReplayableCommands } from '../../src/kv/commands/entry-kinds.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defaultPackedLimits } from '../../src/kv/storage/limits.ts';

@@ -1,12 +1,13 @@
 // @module-tag long
 /**
- * Three members get the same commands. One takes the general path and saves every entry. One takes the fast path,
+ * Three members get the same commands. One decodes them with protobuf-es and saves every entry. One decodes them by hand,
  * leaves entries unsaved and restarts. One also installs snapshots. The commands share, convert and reclaim fixed
  * leases, and some entries have no time or an earlier one. The rules change from 17 to 18 on the way.
  */
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { fastPathCommandOf, hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
+import { hasOnlyReplayableCommands } from '../../src/kv/commands/entry-kinds.ts';
+import { fastPathCommandIn } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import type { Limits } from '../../src/kv/state/store.ts';
@@ -99,7 +100,6 @@ class Member extends Machine {
     if (random.next() < 0.08) {
       this.machine = StateMachine.open(this.sql, this.sizes);
       const unsaved = log.slice(this.machine.appliedIndex);
-      this.machine.readAhead(unsaved);
       for (const data of unsaved) this.machine.replay(this.machine.appliedIndex + 1, data);
     }
     return applied.ok && applied.results;
@@ -138,8 +138,8 @@ test.for(seeds)('both paths, replays and snapshots agree with seed %i', async (s
       .splice(0, random.pick([1, 1, 2, 5]))
       .map((op) => encodeCommand(opOf(random, op, general, time)));
     const slow = commands.map(forGeneralPath);
-    fastCount += commands.filter((command) => fastPathCommandOf(command, version)).length;
-    expect(slow.some((command) => fastPathCommandOf(command, version))).toBe(false);
+    fastCount += commands.filter(fastPathCommandIn).length;
+    expect(slow.some(fastPathCommandIn)).toBe(false);
     const origin = { timeMs: random.next() < 0.05 ? 0 : time, isByOperator: () => false };
     const results = general.applyEntry(encodeBatch(slow, version, origin));
     log.push(encodeBatch(commands, version, origin));

@@ -3,7 +3,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { onceKeptMs, onceRepeatedMs } from '../../src/common/protocol/limits.ts';
-import { hasOnlyReplayableCommands } from '../../src/kv/commands/fast-path.ts';
+import { hasOnlyReplayableCommands } from '../../src/kv/commands/entry-kinds.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { commitRulesVersion, currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';

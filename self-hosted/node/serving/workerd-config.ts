@@ -21,10 +21,10 @@ export interface Compatibility {
 }
 
 /**
- * A small young generation is collected while it is still in the CPU cache. With V8's default of 16
- * MB, the process uses 50% more memory, and collections delay requests for longer.
+ * The requests in flight must fit into the young generation, or each collection copies them. With 4 MB, puts
+ * of 256 concurrent callers take a third more CPU time. V8 grows it to this size only under load.
  */
-export const v8Flags: readonly string[] = ['--max-semi-space-size=4'];
+export const v8Flags: readonly string[] = ['--max-semi-space-size=16'];
 
 /** The Worker as one module. */
 export interface WorkerCode {

@@ -149,7 +149,10 @@ function checkOp({ request }: RequestOp, nestedBudget: number, depth: number): V
 }
 
 function checkBranch(ops: readonly RequestOp[]): ValidationError {
-  return collectWrites(ops) === null ? 'DuplicateKey' : null;
+  const writes = ops.filter(({ request }) => request.case !== 'requestRange');
+  // Most branches have a single write, which cannot conflict unless it is a transaction.
+  if (writes.length <= 1 && writes[0]?.request.case !== 'requestTxn') return null;
+  return collectWrites(writes) === null ? 'DuplicateKey' : null;
 }
 
 interface Writes {

@@ -66,7 +66,8 @@ function userFields(caller: Exclude<EnvelopeCaller, { kind: 'apiToken' }>) {
 }
 
 export interface Envelope {
-  /** The encoded field that names the caller. Equal bytes name the same caller. */
+  readonly kind: 'as' | 'byToken';
+  /** The encoded field that names the caller. */
   readonly caller: Uint8Array;
   readonly command: Uint8Array;
 }
@@ -85,5 +86,6 @@ export function unwrap(data: Uint8Array): Envelope | null {
   const callerEnd = isOperator ? from + 2 : fieldAt(data, from, first)?.end;
   const command = callerEnd === undefined ? null : fieldAt(data, callerEnd, form.inner);
   if (command?.end !== data.length) return null;
-  return { caller: data.subarray(from, callerEnd), command: data.subarray(command.from) };
+  const kind = form === asUser ? 'as' : 'byToken';
+  return { kind, caller: data.subarray(from, callerEnd), command: data.subarray(command.from) };
 }

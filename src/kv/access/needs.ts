@@ -12,7 +12,6 @@ import type {
   RequestOp,
   TxnRequest,
 } from '../../common/gen/rpc_pb.js';
-import { type FastPathTxn, isWrite } from '../../common/protocol/encoding/fast-path-txn.ts';
 import type { Access } from '../state/auth/grants.ts';
 
 export type Need =
@@ -70,18 +69,6 @@ export function needsOfLeases(access: Access, ids: readonly bigint[]): Needs {
 /** Covers both branches and everything nested in them, whether or not they run. */
 export function needsOfTxn(txn: TxnRequest): Needs {
   return [...needsWithin(txn)];
-}
-
-/** The same as `needsOfCommand`, for a fast-path command. */
-export function needsOfFastPath(txn: FastPathTxn): Needs {
-  const key = (at: number) => txn.keys[at] as Uint8Array;
-  const needs = txn.compare.map(({ at }) => keyNeed('read', key(at), noEnd));
-  for (const branch of [txn.success, txn.failure])
-    for (const op of branch) {
-      needs.push(keyNeed(isWrite(op) ? 'write' : 'read', key(op.at), noEnd));
-      if (op.lease !== 0n) needs.push({ kind: 'lease', access: 'write', id: op.lease });
-    }
-  return needs;
 }
 
 function* needsWithin({ compare, success, failure }: TxnRequest): Generator<Need> {

@@ -7,14 +7,10 @@
  * turn, so the leader gives a large command an entry of its own (node-do/queues/proposals.ts).
  */
 
-import { fromBinary } from '@bufbuild/protobuf';
-import { type As, type Command, CommandSchema } from '../../common/gen/command_pb.js';
+import type { As, Command } from '../../common/gen/command_pb.js';
 import { maxRequestBytes } from '../../common/protocol/limits.ts';
-import { bytesEqual } from '../../common/util/bytes.ts';
 import { operatorName, versionAuthorOf } from '../access/author.ts';
-import { needsOfFastPath } from '../access/needs.ts';
-import { overdueLeases } from '../access/overdue.ts';
-import { type Caller, permit, permitInPages } from '../access/permit.ts';
+import { type Caller, permitInPages } from '../access/permit.ts';
 import type { DecodedBatch } from '../common/batch.ts';
 import {
   auditRulesVersion,
@@ -26,9 +22,8 @@ import { failure, type Outcome } from '../state/outcome.ts';
 import type { Store } from '../state/store.ts';
 import { auditEntryOf, writeAudit } from './audit.ts';
 import { expireAccessed } from './expiry.ts';
-import { fastPathCommandOf } from './fast-path.ts';
+import { decodeCommand } from './fast-path.ts';
 import type { CommandResult } from './result.ts';
-import { applyRun, type PermittedCommand, readAhead } from './run.ts';
 import { applyPermitted, auditEventOf, lookUp, rulesOf } from './table.ts';
 import { type EntryBudget, visitLimitError } from './write.ts';
 
@@ -82,37 +77,17 @@ export function* applyCommands(
   const results: CommandResult[] = [];
   const bytesMax = commandBytesMax[Math.min(rulesVersion, commandBytesMax.length) - 1] ?? 0;
   const { commands } = batch;
-  for (let at = 0; at < commands.length;) {
+  for (const [at, data] of commands.entries()) {
     store.stamp.who = batch.isByOperator(at) ? operatorName : '';
-    const run = canApplyRuns(store) ? runAt(store, batch, at, bytesMax) : [];
-    if (run.length > 0) {
-      for (const result of applyRun(store, run, entry)) results.push(result);
-      at += run.length;
-    } else {
-      const command = decodeCommand(commands[at] as Uint8Array, bytesMax);
-      if (!command.ok) results.push(command);
-      else if (rulesVersion < rulesOf(command.response)) results.push(failure('NotCapable'));
-      else {
-        const steps = applyCommand(store, command.response, entry, index);
-        results.push(commands.length === 1 ? yield* steps : drain(steps));
-      }
-      at += 1;
+    const command = tryDecode(data, bytesMax);
+    if (!command.ok) results.push(command);
+    else if (rulesVersion < rulesOf(command.response)) results.push(failure('NotCapable'));
+    else {
+      const steps = applyCommand(store, command.response, entry, index);
+      results.push(commands.length === 1 ? yield* steps : drain(steps));
     }
   }
   return { results, bytes: limits.entryReplyBytes - entry.replyBytesLeft };
-}
-
-/** Prefetches the keys of these entries' fast-path commands. */
-export function readAheadOf(store: Store, batches: readonly DecodedBatch[]): void {
-  const commands = batches.flatMap(({ commands, rulesVersion }) =>
-    commands.flatMap((data) => fastPathCommandOf(data, rulesVersion) ?? []),
-  );
-  readAhead(store, commands);
-}
-
-/** Fast-path commands are applied together only if no setting or alarm refuses them. */
-export function canApplyRuns({ settings, alarms }: Store): boolean {
-  return settings.writeRefusal === null && alarms.raised.length === 0;
 }
 
 /** Applies the command with the permissions of its caller. */
@@ -172,59 +147,15 @@ function userOf({ operator, token, user }: As, rulesVersion: number): Caller {
 
 /** Returns the first rules version that supports a command, or 1 if it cannot be decoded. */
 export function rulesNeededBy(data: Uint8Array): number {
-  const command = decodeCommand(data, data.length);
+  const command = tryDecode(data, data.length);
   return command.ok ? rulesOf(command.response) : 1;
 }
 
-function decodeCommand(data: Uint8Array, bytesMax: number): Outcome<Command> {
+function tryDecode(data: Uint8Array, bytesMax: number): Outcome<Command> {
   if (data.length > bytesMax) return failure('RequestTooLarge');
   try {
-    return { ok: true, response: fromBinary(CommandSchema, data) };
+    return { ok: true, response: decodeCommand(data) };
   } catch {
     return failure('NotCapable');
   }
-}
-
-/** Returns the consecutive permitted fast-path commands that start at index `from`. */
-function runAt(
-  store: Store,
-  batch: DecodedBatch,
-  from: number,
-  bytesMax: number,
-): PermittedCommand[] {
-  const { commands, rulesVersion } = batch;
-  const run: PermittedCommand[] = [];
-  const { entryTime } = store.fixed;
-  const hasDue = store.fixed.hasDue(entryTime);
-  let named: NamedCaller | null = null;
-  for (let at = from; at < commands.length; at += 1) {
-    const data = commands[at] as Uint8Array;
-    const command = data.length <= bytesMax ? fastPathCommandOf(data, rulesVersion) : null;
-    if (command === null) break;
-    if (hasDue && overdueLeases(store, needsOfFastPath(command), entryTime).length > 0) break;
-    if (command.caller === null) {
-      if (store.auth.enabled) break;
-      run.push({ command, who: batch.isByOperator(at) ? operatorName : '' });
-      continue;
-    }
-    if (!bytesEqual(named?.field, command.caller))
-      named = decodeCaller(store, data, command.caller);
-    // No command of a run changes permissions. The general path reports why a command is refused.
-    if (!named || permit(store, named.caller, needsOfFastPath(command), { visitsLeft: 0 })) break;
-    run.push({ command, who: named.who });
-  }
-  return run;
-}
-
-interface NamedCaller {
-  readonly field: Uint8Array;
-  readonly caller: Caller | null;
-  readonly who: string;
-}
-
-function decodeCaller(store: Store, data: Uint8Array, field: Uint8Array): NamedCaller | null {
-  const outer = decodeCommand(data, data.length);
-  if (!outer.ok) return null;
-  const caller = callerOf(outer.response, store.progress.rulesVersion);
-  return { field, caller, who: versionAuthorOf(store, caller) };
 }

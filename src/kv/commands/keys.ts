@@ -1,4 +1,4 @@
-/** Puts, deletes and transactions. The most common ones take the fast path instead (run.ts). */
+/** Puts, deletes and transactions. */
 
 import { checkDelete, checkPut, checkTxn } from '../../common/etcd/checks.ts';
 import type { PutRequest, RequestOp, TxnRequest } from '../../common/gen/rpc_pb.js';

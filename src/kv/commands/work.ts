@@ -29,7 +29,6 @@ import { liveValueBytes } from '../state/lookup.ts';
 import type { Store } from '../state/store.ts';
 import { KeyScan } from '../storage/scan.ts';
 import { workOfChange } from '../storage/version-store.ts';
-import type { FastPathCommand } from './fast-path.ts';
 import type { KeyOperation } from './spec.ts';
 import { operationsOf } from './table.ts';
 
@@ -80,22 +79,6 @@ export function* estimateVersionsRead(
     if (versions > atMost) break;
   }
   return Math.ceil(versions);
-}
-
-/**
- * Estimates the versions that a fast-path command reads. Values are measured only if they are not
- * in memory.
- */
-export function versionsReadBy(store: Store, { keys, success, failure }: FastPathCommand): number {
-  const { progress, recent } = store;
-  let bytes = 0;
-  for (const { at, kind } of [...success, ...failure]) {
-    if (kind !== 'read') continue;
-    const key = keys[at] as Uint8Array;
-    const known = recent.find(binaryString(key))?.valueBytes;
-    bytes += known ?? liveValueBytes(store, key, progress.revision);
-  }
-  return Math.ceil(bytes / valueBytesPerVersion);
 }
 
 /** Whether the size limit of a response, or of one value, bounds this access. */

@@ -2,13 +2,12 @@
 
 import { compareBytes } from '../../common/util/bytes.ts';
 import { binaryString } from '../../common/util/intervals.ts';
-import type { NewestVersion } from '../state/recent-reads.ts';
-import { cachedKeyBytesMax } from '../state/recent-versions.ts';
+import { cachedKeyBytesMax, type NewestVersion } from '../state/recent-reads.ts';
 import type { Store } from '../state/store.ts';
 import type { Latest } from '../storage/page-types.ts';
 
 /** Calls `visit` for each key that exists, with its index in `keys`. */
-export function eachNewest(
+function eachNewest(
   { versions, progress }: Pick<Store, 'versions' | 'progress'>,
   keys: readonly Uint8Array[],
   visit: (at: number, latest: Latest) => void,
@@ -30,7 +29,7 @@ export function newestOf(
   keys: readonly Uint8Array[],
   mayCache: boolean,
 ): (NewestVersion | null)[] {
-  const { reads } = store.recent;
+  const { recent: reads } = store;
   const names = keys.map((key) => (key.length > cachedKeyBytesMax ? null : binaryString(key)));
   const found = names.map((name) => (name === null ? null : (reads.find(name) ?? null)));
   const uncachedIndexes = [...found.keys()].filter((at) => found[at] === null);

@@ -44,12 +44,16 @@ export function numbered(hash: Uint8Array, total: number, chosen: Chosen | null)
   request.set(hash);
   let at = hashBytes;
   for (const number of numbers)
-    for (let byte = 0; byte < numberBytes; byte += 1) request[at++] = number / 256 ** byte;
+    for (let byte = 0, unit = 1; byte < numberBytes; byte += 1, unit *= 256)
+      request[at++] = number / unit;
   return request;
 }
 
 function numberAt({ request }: OnceRecord, index: number): number | null {
   const from = hashBytes + index * numberBytes;
   if (from + numberBytes > request.length) return null;
-  return request.subarray(from, from + numberBytes).reduceRight((sum, byte) => sum * 256 + byte, 0);
+  let number = 0;
+  for (let at = from + numberBytes - 1; at >= from; at -= 1)
+    number = number * 256 + (request[at] as number);
+  return number;
 }

@@ -21,6 +21,10 @@ export class KeyCache<Value> {
     this.sizeOf = sizeOf;
   }
 
+  get isEmpty(): boolean {
+    return this.young.size + this.old.size === 0;
+  }
+
   /** Returns undefined on a cache miss. */
   find(name: string): Value | undefined {
     this.account.isUsed = true;

@@ -19,7 +19,7 @@ import {
   type PageLimits,
 } from '../storage/limits.ts';
 import type { Progress } from '../storage/schema.ts';
-import type { Attachment, Stamp } from '../storage/version.ts';
+import type { Stamp } from '../storage/version.ts';
 import type { VersionStore } from '../storage/version-store.ts';
 import type { Alarms } from './alarms.ts';
 import type { Tokens } from './api-tokens.ts';
@@ -30,7 +30,7 @@ import type { Counts } from './counts.ts';
 import type { FixedLeases } from './fixed-leases.ts';
 import type { StoredLeases } from './leases.ts';
 import type { OpenSnapshots } from './open-snapshots.ts';
-import type { RecentVersions } from './recent-versions.ts';
+import type { RecentReads } from './recent-reads.ts';
 import type { Records } from './records.ts';
 import type { Responses } from './responses.ts';
 import type { Settings } from './settings.ts';
@@ -95,13 +95,9 @@ export interface Store {
   readonly settings: Settings;
   readonly calls: Calls;
   readonly counts: Counts;
-  readonly recent: RecentVersions;
+  readonly recent: RecentReads;
   /** `history` is null until this instance has computed a hash. */
   readonly hashed: { history: HashCheckpoint | null };
-  /**
-   * Attachments that runs have removed (run.ts). Their rows are deleted when the progress is saved.
-   */
-  readonly detached: Attachment[];
   /** Set before each command. */
   readonly stamp: Stamp;
 }

@@ -17,10 +17,6 @@ import {
   RangeResponseSchema,
   type ResponseHeader,
   ResponseHeaderSchema,
-  type ResponseOp,
-  ResponseOpSchema,
-  type TxnResponse,
-  TxnResponseSchema,
 } from '../../common/gen/rpc_pb.js';
 import {
   encodedField,
@@ -34,15 +30,13 @@ import {
   writeLong,
   writeVarint,
 } from '../../common/protocol/encoding/encoded-fields.ts';
+import { encodeShortTxn } from '../../common/protocol/encoding/fast-path-responses.ts';
 import { joinBytes } from '../../common/util/bytes.ts';
 import type { NewestVersion } from '../../kv/state/recent-reads.ts';
 import { keyValue } from '../../kv/state/reply.ts';
 import { withRecords } from './large-replies.ts';
 
 const revisionTag = numberTagOf(ResponseHeaderSchema.field.revision);
-const { responseRange, responsePut, responseDeleteRange } = ResponseOpSchema.field;
-const responsesTag = tagOf(TxnResponseSchema.field.responses);
-const whenSucceeded = encodedNumber(numberTagOf(TxnResponseSchema.field.succeeded), 1);
 const countOfOne = encodedNumber(numberTagOf(RangeResponseSchema.field.count), 1);
 const deletedOne = encodedNumber(numberTagOf(DeleteRangeResponseSchema.field.deleted), 1);
 
@@ -50,9 +44,6 @@ const deletedOne = encodedNumber(numberTagOf(DeleteRangeResponseSchema.field.del
 export type HeaderAt = (revision: number) => Uint8Array;
 
 const headerTag = tagOf(PutResponseSchema.field.header);
-const rangeTag = tagOf(responseRange);
-const putTag = tagOf(responsePut);
-const deleteTag = tagOf(responseDeleteRange);
 const none = new Uint8Array();
 
 /** Returns an encoder for headers that differ only in their revision. */
@@ -100,9 +91,10 @@ export function encodeGet(
 
 /** Encodes the response to a transaction that counts a key and puts it. */
 export function encodeCountedPut(header: Uint8Array, revision: number, isNew: boolean): Uint8Array {
-  const count = [nestedHeader(revision - 1), isNew ? none : countOfOne];
-  const put = encodedField(putTag, nestedHeader(revision));
-  return withOps(header, true, [encodedField(rangeTag, joinBytes(count)), put]);
+  return encodeShortTxn(header, true, [
+    { kind: 'range', revision: revision - 1, count: isNew ? 0 : 1 },
+    { kind: 'put', revision, count: 0 },
+  ]);
 }
 
 const whenCreated = encodedNumber(numberTagOf(TtlPutResponseSchema.field.created), 1);
@@ -122,39 +114,4 @@ function encodeLeaseId(id: bigint): Uint8Array {
 /** Encodes the response to a delete of one key. */
 export function encodeDelete(header: Uint8Array, { deleted }: DeleteRangeResponse): Uint8Array {
   return joinBytes([header, deleted ? deletedOne : none]);
-}
-
-/** Encodes the response to a fast-path transaction. */
-export function encodeTxn(
-  header: Uint8Array,
-  { succeeded, responses }: Pick<TxnResponse, 'succeeded' | 'responses'>,
-): Uint8Array {
-  return withOps(header, succeeded, responses.map(encodeOp));
-}
-
-function withOps(header: Uint8Array, succeeded: boolean, ops: readonly Uint8Array[]): Uint8Array {
-  const responses = ops.map((op) => encodedField(responsesTag, op));
-  return joinBytes([header, succeeded ? whenSucceeded : none, ...responses]);
-}
-
-function encodeOp(op: ResponseOp): Uint8Array {
-  const { response } = op;
-  const before = nestedHeader(Number(response.value?.header?.revision));
-  switch (response.case) {
-    case 'responsePut':
-      return encodedField(putTag, before);
-    case 'responseDeleteRange':
-      return encodedField(deleteTag, encodeDelete(before, response.value));
-    case 'responseRange': {
-      const { kvs, count } = response.value;
-      return encodedField(rangeTag, withRecords(before, kvs, count ? countOfOne : none));
-    }
-    default:
-      return toBinary(ResponseOpSchema, op);
-  }
-}
-
-/** The header of an operation within a transaction has only a revision. */
-function nestedHeader(revision: number): Uint8Array {
-  return encodedField(headerTag, encodedNumber(revisionTag, revision));
 }

@@ -1,5 +1,8 @@
 /** Classifies log entries for the member's storage. */
-import { hasOnlyFastPathCommands, hasOnlyReplayableCommands } from '../../kv/commands/fast-path.ts';
+import {
+  hasOnlyFastPathCommands,
+  hasOnlyReplayableCommands,
+} from '../../kv/commands/entry-kinds.ts';
 import type { Entry } from '../../raft/types.ts';
 
 const noData = new Uint8Array();
@@ -9,10 +12,7 @@ export function dataOf({ payload }: Entry): Uint8Array {
   return payload.type === 'data' ? payload.data : noData;
 }
 
-/**
- * Whether the entry is a configuration, or has a command outside the fast path
- * (src/kv/commands/run.ts).
- */
+/** Whether the entry is a configuration, or has a command that may change more than keys in memory. */
 export function isSlowPath({ payload }: Entry): boolean {
   return payload.type === 'data' ? !hasOnlyFastPathCommands(payload.data) : payload.type !== 'noop';
 }

@@ -144,7 +144,7 @@ export class MemberStorage {
   /** The rules version of the last log entry that has one, or 0 if none has. */
   private tailVersion: number;
   /**
-   * Later entries have only fast-path commands (src/kv/commands/run.ts). The entries that this
+   * Later entries have only fast-path commands (src/kv/commands/entry-kinds.ts). The entries that this
    * instance found at its start are not inspected, so they count as slow-path entries.
    */
   private lastSlowPathIndex: LogIndex = Number.POSITIVE_INFINITY;

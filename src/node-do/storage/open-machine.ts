@@ -44,7 +44,6 @@ function replay(machine: StateMachine, log: LogRows, to: LogIndex, revision = 0)
     const last = machine.revision < revision ? Number.MAX_SAFE_INTEGER : to;
     const entries = log.entries(machine.appliedIndex + 1, last, bytesMax, Number.MAX_SAFE_INTEGER);
     if (entries.length === 0) return null;
-    machine.readAhead(entries.map(dataOf));
     for (const entry of entries) {
       // Other entries are saved in the turn that applies them.
       if (!isBehind() || !isReplayable(entry)) return null;

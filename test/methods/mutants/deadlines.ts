@@ -10,10 +10,10 @@ export const deadlineMutants: readonly Mutant[] = [
     foundBy: 'at its deadline, and not before',
   },
   {
-    bug: 'a fast-path command sees an overdue key',
-    within: 'runAt',
-    find: 'hasDue &&',
-    replace: 'false &&',
+    bug: 'a command sees an overdue key',
+    within: 'applyCommand',
+    find: 'mayExpire ?',
+    replace: 'false ?',
     foundBy: 'does not see an overdue key',
   },
   {

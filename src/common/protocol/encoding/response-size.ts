@@ -15,7 +15,7 @@ import type {
 } from '../../gen/rpc_pb.js';
 import { maxRequestBytes } from '../limits.ts';
 import { keyOfRange, plainPut } from './fast-path-messages.ts';
-import { type FastPathOp, type FastPathTxn, fastPathTxn } from './fast-path-txn.ts';
+import { fastPathTxn } from './fast-path-txn.ts';
 import { hasTooManyMessages } from './message-count.ts';
 
 /** A record with its key is no larger than the request that wrote it. */
@@ -48,20 +48,12 @@ function bytesIn(rpc: string, request: Uint8Array): number {
   if (rpc === 'kv/put' && plainPut(request)) return recordResponseBytes(false);
   if (rpc === 'kv/range' && keyOfRange(request)) return recordResponseBytes(true);
   const txn = rpc === 'kv/txn' ? fastPathTxn(request) : null;
-  if (txn) return fastPathTxnReplyBytes(txn);
+  if (txn) return txnResponseBytes(txn);
   const { method } = rpcAt(rpc) ?? {};
   if (method === undefined || hasTooManyMessages(method.input, request))
     return Number.POSITIVE_INFINITY;
   const decoded = { case: method.localName, value: fromBinary(method.input, request) };
   return responseBytesFor(decoded);
-}
-
-/** Like `responseBytesFor`, for a fast-path transaction. */
-export function fastPathTxnReplyBytes({ keys, success, failure }: FastPathTxn): number {
-  const opBytes = ({ kind, at }: FastPathOp) =>
-    recordResponseBytes(kind === 'read') + (kind === 'find' ? (keys[at]?.length ?? 0) : 0);
-  const sum = (ops: readonly FastPathOp[]) => ops.reduce((bytes, op) => bytes + opBytes(op), 0);
-  return operationBytes + Math.max(sum(success), sum(failure));
 }
 
 type DecodedRequest =

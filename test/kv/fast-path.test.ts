@@ -1,4 +1,4 @@
-/** The fast-path commands of one entry are applied together, with no observable difference. */
+/** Commands that are decoded by hand have the same messages and results as those that protobuf-es decodes. */
 import { fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
@@ -7,9 +7,11 @@ import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import type { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
 import { wrapOnce } from '../../src/common/protocol/encoding/fast-path-once.ts';
 import { asCaller } from '../../src/kv/access/caller-envelope.ts';
-import { fastPathCommandOf, hasOnlyFastPathCommands } from '../../src/kv/commands/fast-path.ts';
+import { hasOnlyFastPathCommands } from '../../src/kv/commands/entry-kinds.ts';
+import { decodeCommand, fastPathCommandIn } from '../../src/kv/commands/fast-path.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
-import { currentRulesVersion } from '../../src/kv/common/rules-versions.ts';
+import { packedResponseRulesVersion } from '../../src/kv/common/rules-versions.ts';
+import { encodeCommand } from '../../src/node-do/commands.ts';
 import { scaled } from '../support/settings.ts';
 import * as auth from './auth/support.ts';
 import { anyPut, anyTxn } from './generate.ts';
@@ -56,7 +58,7 @@ const damaged = fc
   .record({ one: fc.oneof(plain, conditional), at: fc.nat(), byte: fc.nat(255) })
   .map(({ one: item, at, byte }) => item.with(at % item.length, byte));
 
-/** Mostly fast-path commands on a few keys, so that they form long runs. */
+/** Mostly fast-path commands on a few keys. */
 const unmarked = fc.oneof(
   { weight: 6, arbitrary: plain },
   { weight: 12, arbitrary: conditional },
@@ -81,7 +83,7 @@ const command = fc.oneof(
   fc.tuple(mark, unmarked).map(([marked, inner]) => wrapOnce(marked, inner)),
 );
 
-/** An empty field that no code knows. It keeps the command out of runs, and changes nothing else. */
+/** An empty field that no code knows. It leaves the command to protobuf-es, and changes nothing else. */
 const unknownField = [0xfa, 0x3f, 0x00];
 const onGeneralPath = (item: Uint8Array) => new Uint8Array([...unknownField, ...item]);
 
@@ -94,8 +96,43 @@ const anyLimits = fc.record({
   onceRecords: fc.constantFrom(1, 1_000),
 });
 
-describe('a run of fast-path commands in one entry', () => {
-  it('produces the same rows and results as the general path', {
+/** The message, or null if the command is invalid. */
+function decodedBy(decode: (item: Uint8Array) => unknown, item: Uint8Array) {
+  try {
+    return decode(item);
+  } catch {
+    return null;
+  }
+}
+
+function expectSameMessage(item: Uint8Array) {
+  const expected = decodedBy((data) => fromBinary(CommandSchema, data), item);
+  expect(decodedBy(decodeCommand, item)).toStrictEqual(expected);
+}
+
+describe('fast-path commands in one entry', () => {
+  it('are decoded as protobuf-es decodes them', { tags: 'scaled' }, async () => {
+    const withTtl = fc
+      .record({ key, value: fc.string().map(bytes), ttlMs: fc.bigInt(-1n, 2n ** 62n) })
+      .map((value) => encodeCommand({ case: 'ttlPut', value }));
+    await fc.assert(
+      fc.property(fc.oneof({ weight: 9, arbitrary: command }, withTtl), expectSameMessage),
+      {
+        numRuns: scaled(5_000),
+      },
+    );
+  });
+
+  it('may be deferred with an idempotency key, once responses are stored in memory', () => {
+    const [keyHash, requestHash] = [new Uint8Array(16), new Uint8Array(16)];
+    const marked = wrapOnce({ keyHash, requestHash, timeMs: 1 }, set('a'));
+    const rules = [packedResponseRulesVersion - 1, packedResponseRulesVersion];
+    expect(rules.map((version) => hasOnlyFastPathCommands(encodeBatch([marked], version)))).toEqual(
+      [false, true],
+    );
+  });
+
+  it('produce the same rows and results as those that protobuf-es decodes', {
     tags: ['long', 'scaled'],
   }, async () => {
     const entries = fc.array(fc.array(command, { maxLength: 30 }), { maxLength: 4 });
@@ -112,17 +149,17 @@ describe('a run of fast-path commands in one entry', () => {
     );
   });
 
-  it('includes an idempotent put, which is encoded as protobuf-es encodes it', () => {
+  it('include an idempotent put, which is encoded as protobuf-es encodes it', () => {
     const [keyHash, requestHash] = [new Uint8Array(16).fill(1), new Uint8Array(16).fill(2)];
     const marked = { keyHash, requestHash, timeMs: Date.UTC(2030, 0) };
     const wrapped = wrapOnce(marked, set('a', 'b'));
     const decoded = fromBinary(CommandSchema, wrapped);
     expect(decoded.op.value).toMatchObject({ ...marked, timeMs: BigInt(marked.timeMs) });
     expect(toBinary(CommandSchema, decoded)).toEqual(wrapped);
-    expect(fastPathCommandOf(wrapped, currentRulesVersion)).toMatchObject({ once: marked });
+    expect(fastPathCommandIn(wrapped)).toEqual(decoded);
   });
 
-  it.each([2, 15, 16, 17, 31, 33, 100])('keeps the order of %i puts', (count) => {
+  it.each([2, 15, 16, 17, 31, 33, 100])('keep the order of %i puts', (count) => {
     const machine = new Machine();
     machine.apply(...Array.from({ length: count }, (_, n) => set(`k${n % 7}`, String(n))));
     expect(machine.machine.revision).toBe(1 + count);
@@ -133,7 +170,7 @@ describe('a run of fast-path commands in one entry', () => {
     }
   });
 
-  it('gets retryable errors once the entry would change too many keys', () => {
+  it('get retryable errors once the entry would change too many keys', () => {
     const machine = new Machine({ changes: 3 });
     const results = machine.apply(...['a', 'b', 'c', 'd', 'e'].map((key) => set(key)));
     const errors = results.map((result) => (result.ok ? 'ok' : result.error));
@@ -157,8 +194,8 @@ const tokenOf = (user: string) => auth.tokenFor(withCallers(), user);
 const apiToken = (digit: number, hash = hashOf(digit)) =>
   ({ kind: 'apiToken', id: idOf(digit), hash }) as const;
 
-describe('a run of commands that name their callers', () => {
-  it('permits, refuses and attributes each command as the general path does', {
+describe('a fast-path command that names its caller', () => {
+  it('is permitted, refused and attributed as one that protobuf-es decodes', {
     tags: 'scaled',
   }, async () => {
     const caller = fc.constantFrom<Parameters<typeof asCaller>[0] | null>(
@@ -187,6 +224,7 @@ describe('a run of commands that name their callers', () => {
       fc.property(entries, (written) => {
         const [together, apart] = [withCallers(), withCallers()];
         for (const commands of written.map((parts) => parts.flat())) {
+          for (const item of commands) expectSameMessage(item);
           expect(together.apply(...commands)).toEqual(apart.apply(...commands.map(onGeneralPath)));
           expect(together.dump()).toEqual(apart.dump());
         }
@@ -195,7 +233,7 @@ describe('a run of commands that name their callers', () => {
     );
   });
 
-  it('is encoded as protobuf-es encodes it, and takes the fast path unless it uses a lease', () => {
+  it('is encoded as protobuf-es encodes it, and may be deferred unless it uses a lease', () => {
     const [free, leased] = [set('a', 'b'), put({ key: bytes('a'), lease: 7n })];
     expect(asCaller(apiToken(1), free)).toEqual(byToken(1, free));
     expect(asCaller({ kind: 'token', token: 't' }, free)).toEqual(
@@ -206,7 +244,7 @@ describe('a run of commands that name their callers', () => {
       expect([free, leased].map((item) => isFast(asCaller(by, item)))).toEqual([true, false]);
   });
 
-  it('stops at a revocation in the same entry', () => {
+  it('is refused after a revocation in the same entry', () => {
     const write = asCaller(apiToken(1), set('a'));
     const results = withCallers().apply(write, byOperator(revokeToken(1)), write);
     expect(results.map((item) => item.ok || item.error)).toEqual([true, true, 'InvalidAuthToken']);
@@ -260,7 +298,7 @@ describe('a put', () => {
     expect(kvs.map(({ version }) => version)).toEqual(puts.map(() => 1n));
   });
 
-  it('reports whether it created its key, alone and in a run', () => {
+  it('reports whether it created its key, alone and with others', () => {
     const machine = new Machine();
     const created = (...commands: Uint8Array[]) =>
       machine
