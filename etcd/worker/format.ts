@@ -36,7 +36,7 @@ export interface MessageFormat {
   /**
    * A template response with those headers. Copying it takes half as long as building the headers.
    */
-  readonly success: ResponseInit;
+  readonly success: Response;
   /** Encodes the body of a response with one message. */
   encode<D extends DescMessage>(desc: D, init: MessageInitShape<D>): BodyInit;
   /** Like the method above, for a message that is already encoded as protobuf. */

@@ -9,9 +9,12 @@ import {
   type ToRelay,
   type ToRouter,
 } from '../../../src/common/protocol/encoding/relay-frames.ts';
+import type { KeepAlive } from '../../../src/group/env.ts';
 import { RequestTimer } from '../../../src/group/request-timer.ts';
 import { FramedRequest } from '../../../src/router/http/framed-request.ts';
+import { contentOf } from '../../../src/router/http/framed-response.ts';
 import { textOf } from '../../../src/router/http/in-memory.ts';
+import { combined } from '../../../src/router/http/keep-going.ts';
 
 type Context = Pick<ExecutionContext, 'waitUntil'>;
 type Serve = (request: Request, ctx: Context) => Response | Promise<Response>;
@@ -34,15 +37,13 @@ class FrameServer {
   private readonly readers = new Map<number, ReadableStreamBYOBReader>();
   private readonly outbox: ToRelay[] = [];
   /** One native `waitUntil` lasts until the socket and all its work have ended. */
-  private readonly ended = Promise.withResolvers<void>();
-  private works = 0;
-  private readonly endWork = () => --this.works === 0 && this.ended.resolve();
+  readonly waitUntil: KeepAlive;
 
   constructor(socket: WebSocket, cf: unknown, ctx: Context, serve: Serve) {
     this.socket = socket;
     this.serve = serve;
     const timer = new RequestTimer({ isShared: true });
-    ctx.waitUntil(this.ended.promise);
+    this.waitUntil = combined((work) => ctx.waitUntil(work));
     socket.binaryType = 'arraybuffer';
     socket.accept();
     const closed = Promise.withResolvers();
@@ -66,18 +67,13 @@ class FrameServer {
     });
   }
 
-  waitUntil(work: Promise<unknown>): void {
-    this.works += 1;
-    work.then(this.endWork, this.endWork);
-  }
-
   private async respond(id: number, request: FramedRequest): Promise<void> {
     this.requests.set(id, request);
     const response = await this.serve(request as never, this);
     if (!this.requests.has(id)) return;
     const { status } = response;
     const headers = linesOf(response.headers);
-    const body = request.known?.response === response ? request.known.body : textOf(response);
+    const body = contentOf(response) ?? textOf(response);
     const stream = body === undefined ? response.body : null;
     const length = stream && countedLengthOf(stream);
     if (!length) return this.finish([id, [status, headers], body ?? (await response.bytes())]);

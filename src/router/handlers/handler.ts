@@ -5,7 +5,7 @@ import { admit, type RequestContext, type Serve } from '../admission.ts';
 import { hasCrossRequestPromises, type RequestRuntime } from '../env.ts';
 import { gatewayError } from '../http/errors.ts';
 import { preflight } from '../http/headers.ts';
-import { keepGoingIn } from '../http/keep-going.ts';
+import { combined, keepGoingIn } from '../http/keep-going.ts';
 import type { NamedSite } from '../http/path.ts';
 import { isTracingEnabled } from '../request-trace.ts';
 import { problem } from '../routing/problems.ts';
@@ -42,13 +42,18 @@ export function internalError(error: unknown, { path }: NamedSite): Response {
 export function runtimeOf(incoming: RequestContext): RequestRuntime {
   const { ctx, options, enter } = incoming;
   const keepGoing = keepGoingIn(ctx, incoming);
+  let inner: ExecutionContext | undefined;
   return {
     options,
     ctx: ctx as RequestRuntime['ctx'],
     keepGoing,
     keepBatch: hasCrossRequestPromises ? keepGoing : null,
     reenter:
-      enter && ((request) => enter(request, ctx && ({ waitUntil: keepGoing } as ExecutionContext))),
+      enter &&
+      ((request) => {
+        inner ??= ctx && ({ waitUntil: combined(keepGoing) } as ExecutionContext);
+        return enter(request, inner);
+      }),
     // workerd treats a `retryable` error as a lost connection, and logs any other error.
     abort: (reason) => ctx?.abort?.(Object.assign(new Error(reason), { retryable: true })),
   };

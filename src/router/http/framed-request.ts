@@ -4,8 +4,6 @@ import type { RequestHead } from '../../common/protocol/encoding/relay-frames.ts
 import { steadyMs } from '../../common/runtime/clock.ts';
 import { RequestTimer } from '../../group/request-timer.ts';
 
-type Body = string | Uint8Array<ArrayBuffer>;
-
 class FramedHeaders {
   readonly values: RequestHead[2];
 
@@ -31,8 +29,6 @@ export class FramedRequest {
   readonly timer: RequestTimer;
   readonly waitedMs: number;
   isCanceled = false;
-  /** The last result of `responseTo`. */
-  known: { readonly response: Response; readonly body: Body } | null = null;
   private controller: AbortController | null = null;
 
   constructor(
@@ -80,10 +76,3 @@ export const arrivalMsOf = (request: Request) => steadyMs() - (framedOf(request)
 
 /** The requests of a socket share its timer. */
 export const timerOf = (request: Request) => framedOf(request)?.timer ?? new RequestTimer();
-
-/** Like `new Response`. Reading the body back would take a turn of the event loop, and so a frame for each response. */
-export function responseTo(request: Request, body: Body, init: ResponseInit): Response {
-  const response = new Response(body, init);
-  if (request instanceof FramedRequest) request.known = { response, body };
-  return response;
-}

@@ -32,6 +32,21 @@ export function keepGoingIn(ctx: Context, incoming?: Incoming): KeepAlive {
   return (work) => ctx?.waitUntil(work.then(linger, () => work.finally(linger)));
 }
 
+/** Passes overlapping work to `keepAlive` as one promise, because each call of the runtime's `waitUntil` is slow. */
+export function combined(keepAlive: KeepAlive): KeepAlive {
+  let pending = 0;
+  let all = Promise.withResolvers<void>();
+  const end = () => {
+    if (--pending > 0) return;
+    all.resolve();
+    all = Promise.withResolvers();
+  };
+  return (work) => {
+    if (pending++ === 0) keepAlive(all.promise);
+    work.then(end, end);
+  };
+}
+
 function needsTimer({ request, site }: Incoming): boolean {
   if (request.signal?.aborted !== false) return true;
   // An embedding Worker may pass on a copy of the request, whose signal never shows the disconnect.

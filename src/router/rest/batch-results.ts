@@ -1,4 +1,5 @@
 /** Sends the results of a batch as JSON lines, in the order in which they become ready. */
+import { contentOf } from '../http/framed-response.ts';
 import { textOf } from '../http/in-memory.ts';
 
 /** The responses to one call of the group are ready within this many microtasks of each other. */
@@ -41,8 +42,10 @@ export class BatchResults {
   }
 
   private add(index: number, response: Response): void {
-    const text = textOf(response) ?? (response.body === null ? '' : undefined);
-    if (text !== undefined) this.lines.push(lineOf(index, response, text));
+    const text =
+      contentOf(response) ?? textOf(response) ?? (response.body === null ? '' : undefined);
+    // Every call of a batch accepts only JSON.
+    if (typeof text === 'string') this.lines.push(lineOf(index, response, text));
     else if (this.isCanceled) void response.body?.cancel();
     else this.large.push([index, response]);
     this.wake();

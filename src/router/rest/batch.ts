@@ -98,10 +98,7 @@ export function serveBatch(
 }
 
 function sharedHeadersOf({ headers }: Request): Record<string, string> {
-  const shared: Record<string, string> = Object.create(null);
-  headers.forEach((value, name) => {
-    shared[name] = value;
-  });
+  const shared = Object.fromEntries(headers);
   // A gateway may have set the header for every call, and a call must not replace it.
   const set = ownHeaders.find((name) => name !== 'traceparent' && name in shared);
   if (set) throw new Refusal('bad-request', `a batch cannot have the header ${set}`);
