@@ -40,6 +40,11 @@ export class LogCompactor implements Component {
     storage.cutLog(core.compactTo(storage.machine.appliedIndex), core.hasProbedFollowers);
   }
 
+  /** Removes what `cutApplied` has left of the entries that it cut. */
+  eraseCut(): void {
+    this.platform.transaction(() => this.storage.log.rows.eraseUpTo(this.core.firstIndex - 1));
+  }
+
   /**
    * This member cannot lead until the log is shorter, and perhaps no other member can. No other
    * event may arrive then, so the compaction schedules its own next turn.

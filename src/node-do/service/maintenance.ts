@@ -141,6 +141,7 @@ export class MaintenanceService {
       const isCompacted = () => member.refusal !== null || !member.machine.compactionPending();
       await member.waitUntil(isCompacted, (this.platform.now() + deadline) / 2);
       member.trimLog();
+      member.eraseTrimmedLog();
       log('its database file will be defragmented when this server starts the next time');
     }
     return reply(toBinary(DefragmentResponseSchema, create(DefragmentResponseSchema)));

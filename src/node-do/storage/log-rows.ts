@@ -188,6 +188,17 @@ export class LogRows implements LogReader {
     this.sql.run(deleteRows, index);
   }
 
+  /** Overwrites the entries up to `start` that stay in a packed row. Nothing reads them, but they hold deleted values. */
+  eraseUpTo(start: LogIndex): void {
+    const row = this.rowOf(start);
+    if (!row?.packed) return;
+    const packed = row.packed.map((data, at) =>
+      row.first + at <= start ? new Uint8Array(data.length) : data,
+    );
+    this.sql.run(updateRow, row.kind, pack(packed), row.bytesTo, row.first);
+    this.lastRow = null;
+  }
+
   clear(): void {
     this.sql.run('DELETE FROM raft_log');
     this.lastRow = null;

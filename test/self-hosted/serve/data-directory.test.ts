@@ -138,6 +138,8 @@ it('deleted values are in no file after a purge, or after a defragmentation and 
     await call(server, 'DELETE', '/admin/tenants/acme?purge=1');
     await vi.waitFor(() => expect(filesWith(server, 'purged-')).toEqual([]), waits.job);
 
+    // A short value shares the log's last row with later entries.
+    await untilStatus(200, server, 'PUT', '/v1/kv/a', 'compacted-');
     const { revision } = JSON.parse(await untilStatus(200, server, 'PUT', '/v1/kv/a', 'kept'));
     await call(server, 'POST', '/v1/compact', JSON.stringify({ revision, physical: true }));
     await untilStatus(410, server, 'GET', `/v1/kv/a?at=${revision - 1}`);
