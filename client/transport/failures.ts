@@ -80,7 +80,7 @@ export function noReply(
   // A browser does not reveal whether CORS was the reason.
   const page = pageLocation()?.origin;
   const mayBeCors = page && page !== origin && !hasTimedOut && !isBlocked;
-  const cors = mayBeCors ? `; if the service is up, add ${page} to its CORS_ORIGINS` : '';
+  const cors = mayBeCors ? `; if the service is up, add ${page} to its QUORATE_CORS_ORIGINS` : '';
   const hint = cors + (isUnknown ? '; the write may have taken effect' : '');
   return (
     interruption(error) ?? {

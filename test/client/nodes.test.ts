@@ -125,7 +125,7 @@ test('a browser that cannot reach another origin gets a hint about CORS_ORIGINS'
   vi.stubGlobal('location', { origin: 'https://app.example' });
   const { db } = nodes({ a: lost });
   await expect(db.put('a', '1', { once: false })).rejects.toThrow(
-    'add https://app.example to its CORS_ORIGINS',
+    'add https://app.example to its QUORATE_CORS_ORIGINS',
   );
 });
 

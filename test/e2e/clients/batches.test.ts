@@ -9,6 +9,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../client/index.ts';
 import { readCompatibility, workerBuild } from '../../../scripts/build-worker.ts';
 import { isBrowserMissing, openBrowser } from '../../support/browser.ts';
+import { mixedWorker } from '../../support/mixed-worker.ts';
 import { withServer } from '../../support/server.ts';
 
 const times = <T>(length: number, call: (at: number) => T) =>
@@ -61,6 +62,16 @@ test("a Worker's batches never mix the calls of different requests", async () =>
   const batches = await (await fetch(`${origin}/batches`)).json<string[][]>();
   expect(batches.some(({ length }) => length > 1)).toBe(true);
   expect(batches.filter((paths) => new Set(paths).size > 1)).toEqual([]);
+});
+
+test('bursts of writes take effect once on a server of the last release', async () => {
+  const worker = () => mixedWorker({ released: [1], router: 'released' });
+  await withServer({ members: 1, worker }, async ({ url }) => {
+    const db = connect(url, { timeout: '40s' });
+    for (const _ of [1, 2])
+      await Promise.all(times(100, (at) => db.increment('n', { once: at % 2 === 0 })));
+    expect((await db.get('n'))?.text()).toBe('200');
+  });
 });
 
 test.skipIf(isBrowserMissing)(

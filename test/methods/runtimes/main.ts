@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
@@ -26,8 +27,16 @@ async function mock(listener: RequestListener): Promise<string> {
 const server = await startServer({ members: 1, env: { OPEN_TENANTS: 'true' } });
 /** Counts the writes that reach FORGETFUL, which responds only to reads. */
 let writes = 0;
+/** Counts the calls that reach the server in batches through GATEWAY. */
+let sharedCalls = 0;
 const urls = {
   SERVICE: server.url,
+  GATEWAY: await mock(async (request, response) => {
+    const [{ method = 'GET', url }, body] = [request, await text(request)];
+    if (url?.endsWith('/v1/batch')) sharedCalls += JSON.parse(body).calls.length;
+    const served = await fetch(server.url + url, { method, body });
+    response.writeHead(served.status).end(await served.text());
+  }),
   STOPPED: `http://127.0.0.1:${await freePort()}`,
   SILENT: await mock(() => {}),
   BROKEN: await mock(({ socket }) => socket.destroy()),
@@ -57,9 +66,10 @@ for (const [name, file, ...args] of [
   ['deno', bin('deno'), 'run', '--no-lock', '--allow-env', '--allow-net=127.0.0.1'],
 ] as const)
   test(`a program in ${name} makes every call, fails over and exits`, async () => {
-    writes = 0;
+    [writes, sharedCalls] = [0, 0];
     await run(file, [...args, 'program.js'], { TENANT: name });
     assert.equal(writes, 3);
+    assert.ok(sharedCalls >= 20);
   });
 
 test('the requests of a Worker share a client, failed nodes and flags', async (t) => {

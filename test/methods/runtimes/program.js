@@ -27,6 +27,19 @@ assert.notEqual(timers.size, 0);
 assert.deepEqual(await all, expected);
 assert.equal((await db.config('flags/', { maxAge: '1h' })).get('beta'), false);
 
+// The first burst finds out that the server accepts batches, and the others share requests.
+const direct = connect(env.SERVICE, { tenant: env.TENANT });
+const gateway = connect(env.GATEWAY, { tenant: env.TENANT, once: false });
+for (const [key, client] of Object.entries({ direct, gateway }))
+  for (let burst = 0; burst < 3; burst++) {
+    const counts = await Promise.all(Array.from({ length: 20 }, () => client.increment(key)));
+    const values = counts.map(({ value }) => value - 20 * burst).sort((a, b) => a - b);
+    assert.deepEqual(
+      values,
+      Array.from({ length: 20 }, (_, at) => at + 1),
+    );
+  }
+
 const behind = (first) => connect([first, env.SERVICE], { tenant: env.TENANT, once: false });
 assert.equal((await behind(env.STOPPED).increment('n')).value, 1);
 assert.equal((await behind(env.WITHOUT_TLS).increment('n')).value, 2);

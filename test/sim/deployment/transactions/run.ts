@@ -1,6 +1,7 @@
 /** A seed of `--transactions`: real clients run random transactions and procedures through all routers, while faults strike. */
 import { type Client, connect, type Duration } from '../../../../client/index.ts';
 import { hasPackedResponses } from '../../../support/packed-responses.ts';
+import { sharingBinding } from '../../../support/sharing-binding.ts';
 import { minute } from '../../disaster.ts';
 import { evictResponses } from '../../evictions.ts';
 import { faults } from '../faults.ts';
@@ -166,10 +167,16 @@ function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Clien
     if (cutUntilMs > 0 && outageMs > 90_000 && response.ok) run.events.add('late resend ok');
     if (/follower|learner/.test(response.headers.get('kv-served-by') ?? ''))
       run.events.add('read at a follower');
+    if (response.ok && url.endsWith('/v1/batch') && String(init.body).includes('/v1/txn'))
+      run.events.add('commit in a batch');
+    if (response.ok && url.endsWith('/v1/batch') && String(init.body).includes('resend-age'))
+      run.events.add('resend in a batch');
     return new Response(body, response);
   };
+  // Tests and mutants rely on what the first seeds do without sharing.
+  const binding = run.seed > 12 && run.seed % 2 === 1 ? sharingBinding(fetch) : { fetch };
   return connect(
-    { fetch, cacheKey: [run, name], procedures: { fetch } } as { fetch: typeof fetch },
+    { ...binding, cacheKey: [run, name], procedures: { fetch } } as { fetch: typeof fetch },
     {
       tenant: name,
       token: 'secret',
