@@ -1,6 +1,6 @@
 /**
  * Prints the emulated figures of docs/reference/benchmarks.md and costs.md.
- * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [rush] [booking] [scheduled] [tasks] [customers] [marginal] [prices]
+ * Usage: npm run bench:app -- [steady] [flood] [rate] [binding] [locks] [transactions] [requests] [rush] [booking] [scheduled] [tasks] [customers] [marginal] [prices]
  * By default, it runs the first three parts.
  */
 
@@ -27,6 +27,7 @@ import {
   type Workload,
   writes,
 } from './prices.ts';
+import { measureRequests, stores } from './requests.ts';
 import { measureRush, shops } from './rush.ts';
 import { measureTasks } from './tasks.ts';
 
@@ -140,6 +141,14 @@ const printMarginal = () =>
       ];
     },
   );
+
+async function printRequests(): Promise<void> {
+  console.log('| Store | Get | Payment | Payment from Asia |\n|---|---|---|---|');
+  for (const [name, settings] of Object.entries(stores)) {
+    const times = await measureRequests(settings);
+    console.log(`| ${name} | ${times.map((ms) => `${Math.round(ms)} ms`).join(' | ')} |`);
+  }
+}
 
 async function printRush(): Promise<void> {
   await printTable(
@@ -282,6 +291,7 @@ const parts: Record<string, () => Promise<void>> = {
     printTable(['Workload', ...billHeadings], transactions, async (workload) =>
       billCells(await measurePrice(workload)),
     ),
+  requests: printRequests,
   rush: printRush,
   booking: printBookings,
   scheduled: printScheduled,

@@ -5,6 +5,10 @@ export class Customer extends DurableObject {
   override fetch({ url }: Request): Response {
     const { storage } = this.ctx;
     const { sql } = storage;
+    if (url.includes('/get/')) {
+      sql.exec('SELECT credits FROM account');
+      return new Response(null);
+    }
     storage.transactionSync(() => {
       if (url.includes('/topUp/')) {
         sql.exec('CREATE TABLE account (credits CHECK (credits >= 0))');

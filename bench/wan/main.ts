@@ -2,7 +2,7 @@
  * `npm run bench:wan` measures the write and read latency of a group spread over the world,
  * compared with the lower bound from its round-trip times, and how long it takes to recover from a
  * lost leader. The members, Raft core, state machine and router are the real code, and the network
- * and time are simulated. The results depend only on the seeds. docs/develop/wide-area.md explains each
+ * and time are simulated. The results depend only on the seeds. bench/README.md explains each
  * table.
  */
 import { parseArgs } from 'node:util';
