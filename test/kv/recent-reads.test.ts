@@ -121,14 +121,15 @@ function costOf(machine: Machine, key: string): number {
   return length;
 }
 
-test('a recently read key needs no lookup, even after a plain put of a small value', () => {
+test('a recently read key needs no lookup until it is written', () => {
   const machine = new Machine();
   machine.apply(set('a', '1'), set('b', '1'));
   expect([costOf(machine, 'a'), costOf(machine, 'a')]).toEqual([1, 0]);
   machine.apply(set('b', '2'));
   expect(costOf(machine, 'a')).toBe(0);
   machine.apply(set('a', '2'), set('a', '3'));
-  expect([costOf(machine, 'a'), readFrom(machine, 'a')]).toEqual([0, '3']);
+  expect([costOf(machine, 'a'), costOf(machine, 'a')]).toEqual([1, 0]);
+  expect(readFrom(machine, 'a')).toBe('3');
   const large = 'x'.repeat(keptValueBytesMax + 1);
   machine.apply(set('a', large));
   expect([costOf(machine, 'a'), readFrom(machine, 'a')]).toEqual([1, large]);

@@ -42,7 +42,7 @@ export class LogCompactor implements Component {
 
   /** Removes what `cutApplied` has left of the entries that it cut. */
   eraseCut(): void {
-    this.platform.transaction(() => this.storage.log.rows.eraseUpTo(this.core.firstIndex - 1));
+    this.storage.eraseLogUpTo(this.core.firstIndex - 1);
   }
 
   /**

@@ -480,4 +480,9 @@ export class MemberStorage {
       this.machine.saveProgress();
     });
   }
+
+  /** The log must already start after this entry. */
+  eraseLogUpTo(start: LogIndex): void {
+    this.platform.transaction(() => this.log.rows.eraseUpTo(start));
+  }
 }
