@@ -3,6 +3,7 @@ import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { TxnResponseSchema } from '../../src/common/gen/rpc_pb.js';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
+import { drain } from '../../src/kv/reads/range.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { newCounters } from '../../src/node-do/counters.ts';
 import { type Platform, thisCode } from '../../src/node-do/platform.ts';
@@ -15,7 +16,7 @@ import {
 import { createSchema } from '../../src/node-do/storage/schema.ts';
 import { noEffects } from '../../src/raft/effects.ts';
 import type { Entry, MemberId } from '../../src/raft/types.ts';
-import { bytes, put as putCommand, txn } from '../kv/support.ts';
+import { bytes, grant, put as putCommand, txn } from '../kv/support.ts';
 import { hashAt, put, responseOf, startCluster } from '../sim/support.ts';
 import { NodeSql } from '../support/node-sql.ts';
 
@@ -32,30 +33,33 @@ const largeResultTxn = (key: string) =>
 
 const largeResultOp = (key: string) => ({ case: 'command' as const, value: largeResultTxn(key) });
 
+function entryOf(index: number, commands: Uint8Array[]): Entry {
+  return { index, term: 1, payload: { type: 'data', data: encodeBatch(commands, thisCode.rules) } };
+}
+
+function newMemberSql(): NodeSql {
+  const sql = new NodeSql();
+  createSchema(sql, 'incarnation');
+  initialize(sql, { voters: ['1.a' as MemberId], outgoing: [], learners: [] });
+  StateMachine.create(sql);
+  return sql;
+}
+
+const noListener: ApplyListener = { awaits: () => false, onResult: () => {}, onApplied: () => {} };
+
 describe('a member that applies entries', () => {
-  const committed: Entry[] = [
+  const committed = [
     putCommand({ key: bytes('large'), value: new Uint8Array(kiB) }),
     ...['a', 'b', 'c', 'd'].map(largeResultTxn),
-  ].map((command, at) => {
-    const data = encodeBatch([command], thisCode.rules);
-    return { index: at + 1, term: 1, payload: { type: 'data', data } };
-  });
+  ].map((command, at) => entryOf(at + 1, [command]));
 
   /** Applies as many of the committed entries as fit into one turn. */
   function apply(limits: Partial<StorageLimits>, listener: Partial<ApplyListener> = {}) {
-    const sql = new NodeSql();
-    createSchema(sql, 'incarnation');
-    initialize(sql, { voters: ['1.a' as MemberId], outgoing: [], learners: [] });
-    StateMachine.create(sql);
+    const sql = newMemberSql();
     const transaction = (work: () => void) => work();
     const platform = { sql, transaction, wallTime: () => 0 } as unknown as Platform;
     const storage = new MemberStorage(platform, newCounters(), thisCode, 1, limits);
-    return storage.carryOut({ ...noEffects(), committed }, 0, null, {
-      awaits: () => false,
-      onResult: () => {},
-      onApplied: () => {},
-      ...listener,
-    });
+    return storage.carryOut({ ...noEffects(), committed }, 0, null, { ...noListener, ...listener });
   }
 
   it('counts results that no local request waits for, but does not keep them', () => {
@@ -84,6 +88,33 @@ describe('a member that applies entries', () => {
     // Each change costs ten, so the third entry has put its key but not read yet.
     expect(apply({ workMax: 30 }).left).toEqual(committed.slice(2));
     expect(apply({ workMax: 1 }).left).toEqual(committed.slice(1));
+  });
+
+  it('saves its progress only in a transaction, also after a fast-path command of several turns', () => {
+    const sql = newMemberSql();
+    const savedIndex = () => StateMachine.open(sql).appliedIndex;
+    const write = (work: () => void) => {
+      const before = savedIndex();
+      work();
+      expect(savedIndex()).toBe(before);
+    };
+    const transaction = (work: () => void) => work();
+    const platform = { sql, transaction, write, wallTime: () => 0 } as unknown as Platform;
+    const storage = new MemberStorage(platform, newCounters(), thisCode, 1, { workMax: 1 });
+    const turn = (append: Entry[], entries: readonly Entry[]) =>
+      storage.carryOut({ ...noEffects(), append, committed: entries }, 0, null, noListener).left;
+    const attached = Array.from({ length: 100 }, (_, n) =>
+      putCommand({ key: bytes(`k${n}`), lease: 7n }),
+    );
+    const first = entryOf(1, [grant(7n), ...attached]);
+    turn([first], [first]);
+    const success = [{ request: { case: 'requestPut' as const, value: { key: bytes('a') } } }];
+    const second = entryOf(2, [txn({ success })]);
+    expect(turn([second], [second])).toEqual([second]);
+    // The entry cannot tell this read from its own, so it requires a save.
+    drain(storage.machine.leaseKeys(7n));
+    expect(turn([], [second])).toEqual([]);
+    expect(savedIndex()).toBe(2);
   });
 
   it('continues in the next turn, and reaches the same state as the other members', async () => {
