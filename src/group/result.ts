@@ -20,7 +20,7 @@ export interface GroupRequest extends MemberCall {
    * depends on the tenant (nearby-reads.ts).
    */
   readonly via?: Via | number | undefined;
-  /** The client request's own timer. The request waits for one thing at a time, and stops it. */
+  /** The client request's timer. Unless it is shared, the request waits for one thing at a time, and stops it. */
   readonly timer?: RequestTimer | undefined;
 }
 

@@ -4,8 +4,13 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Permission_Type as Access } from '../../src/common/gen/auth_pb.js';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
-import type { TxnRequestSchema } from '../../src/common/gen/rpc_pb.js';
+import { type TxnRequestSchema, TxnResponseSchema } from '../../src/common/gen/rpc_pb.js';
 import { wrapOnce } from '../../src/common/protocol/encoding/fast-path-once.ts';
+import {
+  encodeHeader,
+  encodeShortTxn,
+  shortOpsOf,
+} from '../../src/common/protocol/encoding/fast-path-responses.ts';
 import { asCaller } from '../../src/kv/access/caller-envelope.ts';
 import { hasOnlyFastPathCommands } from '../../src/kv/commands/entry-kinds.ts';
 import { decodeCommand, fastPathCommandIn } from '../../src/kv/commands/fast-path.ts';
@@ -15,7 +20,19 @@ import { encodeCommand } from '../../src/node-do/commands.ts';
 import { scaled } from '../support/settings.ts';
 import * as auth from './auth/support.ts';
 import { anyPut, anyTxn } from './generate.ts';
-import { bytes, compact, del, grant, Machine, put, revoke, set, text, txn } from './support.ts';
+import {
+  bump,
+  bytes,
+  compact,
+  del,
+  grant,
+  Machine,
+  put,
+  revoke,
+  set,
+  text,
+  txn,
+} from './support.ts';
 import { byToken, createToken, hashOf, idOf, READ, revokeToken, WRITE } from './tenant/support.ts';
 
 const keyNames = ['a', 'b', 'c', 'd', 'e\0', 'e'];
@@ -143,6 +160,31 @@ describe('fast-path commands in one entry', () => {
         for (const commands of [[grant(7n), grant(-9n)], ...written]) {
           expect(together.apply(...commands)).toEqual(apart.apply(...commands.map(onGeneralPath)));
           expect(together.dump()).toEqual(apart.dump());
+        }
+      }),
+      { numRuns: scaled(200) },
+    );
+  });
+
+  // Stored responses are hashed, so their bytes must equal those of members that use protobuf-es.
+  it('have short responses that are encoded as protobuf-es encodes them', {
+    tags: 'scaled',
+  }, async () => {
+    const request = fc.oneof(
+      conditional,
+      anyTxn(1).map((init) => txn(init)),
+    );
+    const by = fc.constantFrom(1n, 125n, 2n ** 32n, 2n ** 45n);
+    await fc.assert(
+      fc.property(by, fc.array(request, { maxLength: 30 }), (amount, commands) => {
+        for (const result of new Machine().apply(bump(amount), ...commands)) {
+          const response = result.ok && result.response.case === 'txn' && result.response.value;
+          const ops = response && shortOpsOf(response);
+          if (!ops) continue;
+          const header = encodeHeader(Number(response.header?.revision));
+          expect(encodeShortTxn(header, response.succeeded, ops)).toEqual(
+            toBinary(TxnResponseSchema, response),
+          );
         }
       }),
       { numRuns: scaled(200) },

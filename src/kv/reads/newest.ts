@@ -22,7 +22,8 @@ function eachNewest(
 
 /**
  * Returns the keys with their values, in the order of `keys`, and null for a key that does not exist. `mayCache`
- * is false while an entry is applied in parts, because its changes are not visible but `recent` already has them.
+ * is false while an entry is applied in parts, because the keys that it has already invalidated would be cached
+ * with their old versions.
  */
 export function newestOf(
   store: Pick<Store, 'versions' | 'progress' | 'recent'>,

@@ -12,7 +12,7 @@ export function dataOf({ payload }: Entry): Uint8Array {
   return payload.type === 'data' ? payload.data : noData;
 }
 
-/** Whether the entry is a configuration, or has a command that may change more than keys in memory. */
+/** Whether the entry is a configuration, or has a command that may change more than keys and stored responses in memory. */
 export function isSlowPath({ payload }: Entry): boolean {
   return payload.type === 'data' ? !hasOnlyFastPathCommands(payload.data) : payload.type !== 'noop';
 }

@@ -220,7 +220,7 @@ export class MemberStorage {
     return Math.max(1, this.machine.rulesVersion, this.tailVersion);
   }
 
-  /** Whether an unapplied entry has commands outside the fast path. */
+  /** Whether an unapplied entry may change more than keys and stored responses in memory. */
   get isUrgent(): boolean {
     return this.machine.appliedIndex < this.lastSlowPathIndex;
   }
