@@ -101,7 +101,7 @@ describe('a member that applies entries', () => {
     const transaction = (work: () => void) => work();
     const platform = { sql, transaction, write, wallTime: () => 0 } as unknown as Platform;
     const storage = new MemberStorage(platform, newCounters(), thisCode, 1, { workMax: 1 });
-    const turn = (append: Entry[], entries: readonly Entry[]) =>
+    const turn = (append: Entry[], entries: Entry[]) =>
       storage.carryOut({ ...noEffects(), append, committed: entries }, 0, null, noListener).left;
     const attached = Array.from({ length: 100 }, (_, n) =>
       putCommand({ key: bytes(`k${n}`), lease: 7n }),

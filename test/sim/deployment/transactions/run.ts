@@ -175,19 +175,17 @@ function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Clien
   };
   // Tests and mutants rely on what the first seeds do without sharing.
   const binding = run.seed > 12 && run.seed % 2 === 1 ? sharingBinding(fetch) : { fetch };
-  return connect(
-    { ...binding, cacheKey: [run, name], procedures: { fetch } } as { fetch: typeof fetch },
-    {
-      tenant: name,
-      token: 'secret',
-      breaker: false,
-      onEvent(event) {
-        const [reason] = /changed|expired|compacted/.exec(Object(event).error?.message) ?? [];
-        if (reason) run.events.add(`restart: ${reason}`);
-        if (event.type === 'procedure') run.events.add(`procedure ${event.state}: ${event.cause}`);
-      },
+  const store = { ...binding, cacheKey: [run, name], procedures: { fetch } };
+  return connect(store, {
+    tenant: name,
+    token: 'secret',
+    breaker: false,
+    onEvent(event) {
+      const [reason] = /changed|expired|compacted/.exec(Object(event).error?.message) ?? [];
+      if (reason) run.events.add(`restart: ${reason}`);
+      if (event.type === 'procedure') run.events.add(`procedure ${event.state}: ${event.cause}`);
     },
-  );
+  });
 }
 
 async function compact(run: Run, name: string): Promise<void> {
