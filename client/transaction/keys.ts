@@ -52,8 +52,8 @@ function intervalOf({ prefix = '', start = '', end = '00' }: Bounds): Bounds {
   const [first = '00'] = [end, endOfPrefix(prefix)].filter((id) => id !== '00').sort();
   const from = start > prefix ? start : prefix;
   if (first === '00' || from < first) return { start: from, end: first };
-  // A token that may read only the prefix may also read this interval.
-  return { start: prefix || first, end: prefix || first };
+  // A token that may read only the prefix may also read this interval. Its end is never a lone zero byte.
+  return { start: `${prefix}01`, end: `${prefix}01` };
 }
 
 export function rangeOf(bounds: Bounds): Record<string, Key> {

@@ -26,6 +26,8 @@ virtual('a prefix can be combined with a start and an end', async ({ db }) => {
     [{ prefix: 'b/', end: '\0' }, 'b/1,b/2,b/3'],
     [{ prefix: 'b/', start: 'c' }, ''],
     [{ prefix: 'b/', end: 'a' }, ''],
+    [{ prefix: '\0', start: 'a' }, ''],
+    [{ prefix: '', start: 'c', end: 'a' }, ''],
     [{ prefix: '', start: 'b0' }, 'b0,c,warm'],
     [{ prefix: Uint8Array.of(0xff), start: 'a' }, ''],
   ];
