@@ -258,8 +258,14 @@ export class Keys {
     refuseLarge(value, valueBytesMax, 'value-too-large');
     const { ifRevision, once = this.calls.settings.once } = options;
     const then = [{ type: 'put', key, value, lease: 'keep' }] as const;
-    if (ifRevision === undefined)
-      return { revision: (await this.sendTxn({ then }, options)).revision, created: false };
+    if (ifRevision === undefined) {
+      const { revision } = await this.sendTxn({ then }, options).catch((error) => {
+        if (!isCode(error, 'key-not-found')) throw error;
+        const message = `key-not-found: ${textOf(key)} is missing or has expired, so it has no lease to keep; to create it, omit lease: 'keep'`;
+        throw new QuorateError(amended(error, { message }));
+      });
+      return { revision, created: false };
+    }
 
     const end = Uint8Array.of(...encodeKey(key), 0);
     const txn: Txn = {

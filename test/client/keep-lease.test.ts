@@ -12,7 +12,11 @@ virtual('the key keeps its deadline, and is not created again after it', async (
   expect(created).toBe(false);
   expect(await db.get('k')).toMatchObject({ revision, expiresAt, value: Uint8Array.of(0xff) });
   await tenant.sleep(11_000);
-  await expect(db.put('k', 3, keep)).rejects.toMatchObject({ code: 'key-not-found' });
+  await expect(db.put('k', 3, keep)).rejects.toMatchObject({
+    code: 'key-not-found',
+    outcome: 'not-applied',
+    message: expect.stringMatching(/k is missing or has expired.*omit lease: 'keep'/),
+  });
   await expect(db.put('k', 3, { ...keep, ttl: '1s' })).rejects.toThrow('omit one');
   expect(await db.get('k')).toBeNull();
 });
