@@ -43,6 +43,7 @@ import { skipUnreachableNodes, tenantsOnNode } from '../../common/nodes.ts';
 import { changeNodes, requireNodesReady, withExpectedNode } from './change.ts';
 import { beginRemoval, finishRemoval, labelOf, requireQuorumsWithout } from './removal.ts';
 import { listedMembers, requestMemberList } from './roster.ts';
+import { standInListing } from './unused-default.ts';
 
 /** The reason has to reach the client before its own timeout. */
 const replyMarginMs = 300;
@@ -53,7 +54,8 @@ export async function sendClusterRequest(
   request: Cluster['request'],
 ): Promise<ClusterResult> {
   if (nodeList(call.env) === null || !isDefaultId(call.tenant)) return sendToGroup(call);
-  if (request.case === 'list') return withAllNodes(call, await sendToGroup(call));
+  if (request.case === 'list')
+    return (await standInListing(call)) ?? withAllNodes(call, await sendToGroup(call));
   if (request.case === 'add') return addNode(call, request.value.peerURLs);
   return request.case === 'remove' ? removeNode(call, request.value.ID) : sendToGroup(call);
 }
@@ -112,9 +114,10 @@ function withAllNodes(call: GroupRequest, result: GroupResult): GroupResult {
 }
 
 async function removeNode(request: GroupRequest, id: bigint): Promise<ClusterResult> {
+  const standIn = await standInListing(request);
   const [env, listing] = await Promise.all([
     skipUnreachableNodes(request.env),
-    requestMemberList(request).then((result) => withAllNodes(request, result)),
+    standIn ?? requestMemberList(request).then((result) => withAllNodes(request, result)),
   ]);
   if (!listing.ok && listing.error === 'TenantDeleted') return listing;
   if (!listing.ok) return refused('NoLeader', false, 'the members could not be listed');
@@ -123,7 +126,7 @@ async function removeNode(request: GroupRequest, id: bigint): Promise<ClusterRes
   const leaving = nodeList(env)?.nodes.find((node) => node.leaving === String(id));
   const node = leaving ?? (await nodeToRemove(call, members, id));
   if (!node) return sendToGroup(call);
-  const denial = await checkPermission(call);
+  const denial = standIn ? null : await checkPermission(call);
   if (denial) return denial;
   if (!leaving && !leavesEnoughStarted(members, id))
     return refused('MemberNotEnoughStarted', false, '');
@@ -134,7 +137,9 @@ async function removeNode(request: GroupRequest, id: bigint): Promise<ClusterRes
   const wasNodeDown = Boolean(
     leaving && !(await tenantsOnNode(env, node.number).catch(() => null)),
   );
-  const failure = refusal ?? (await awaitRemoval({ ...call, deadline }, node, wasNodeDown));
+  const failure =
+    refusal ??
+    (await awaitRemoval({ ...call, deadline }, node, { wasNodeDown, hasGroup: !standIn }));
   if (failure) return failure;
   // If this is the node that has left, it can no longer query the group.
   const rest = create(MemberRemoveResponseSchema, {
@@ -186,10 +191,10 @@ async function removalRefusal(
 async function awaitRemoval(
   call: GroupRequest,
   node: ListedNode,
-  wasNodeDown: boolean,
+  { wasNodeDown, hasGroup }: { readonly wasNodeDown: boolean; readonly hasGroup: boolean },
 ): Promise<ClusterResult | null> {
   const { env, deadline } = call;
-  let isMember = true;
+  let isMember = hasGroup;
   const removeMember = async () => {
     if (!isMember) return;
     const result = await sendToGroup(call);

@@ -50,6 +50,7 @@ import { balanceGroup, movesAtOnce } from './balance.ts';
 import { changeNodes, newestNodes, withLeavingNode, withoutNode } from './change.ts';
 import { dropUnstarted } from './roster.ts';
 import { readSizes, type Sizes } from './sizes.ts';
+import { isDefaultBlocked } from './unused-default.ts';
 
 const checksAtOnce = 32;
 
@@ -137,6 +138,7 @@ export async function finishRemoval(
 
 /** While a node is down, `default` may be unable to change, which must not block the removal. */
 async function removeUnstartedMember(context: ControlContext, { node, down }: Survey) {
+  if (await isDefaultBlocked(context)) return;
   const id = (await readRecord(context, tenantKey(defaultTenant)))?.tenant.id ?? defaultTenant;
   await dropUnstarted(context, id, ({ ID }) => String(ID) === node.leaving).catch((error) => {
     if (down.length === 0) throw error;

@@ -237,6 +237,39 @@ it('a lost node is removed, and a new node replaces it in all tenants', {
   });
 });
 
+it.for([0, 1, 2])(
+  'lost node %i is replaced although `default` has never had a request',
+  {
+    tags: 'long',
+  },
+  async (at) => {
+    const replace: Parameters<typeof withGrowableCluster>[0] = async (servers, add) => {
+      const [first, second] = servers.toSpliced(at, 1) as [Server, Server];
+      await createAndFill(first, second, 'acme');
+      await untilRedundant(first);
+      const { url: lostUrl } = (await nodesAt(first)).nodes[at] ?? {};
+      await servers[at]?.kill9();
+      const lost = await eventually(async () =>
+        (await membersAt(first)).find(({ peerURLs }) => peerURLs[0] === lostUrl),
+      );
+      const request = { method: 'POST', body: JSON.stringify({ ID: lost?.ID }) };
+      const headers = { authorization: 'unknown.1', 'grpc-timeout': '2S' };
+      const refused = await fetch(`${first.url}/v3/cluster/member/remove`, { ...request, headers });
+      expect(refused.ok).toBe(false);
+      expect((await nodesAt(first)).nodes).toHaveLength(3);
+      await afterJob(() => callApi(first.url, '/v3/cluster/member/remove', { ID: lost?.ID }));
+      expect((await nodesAt(first)).nodes.map(({ url }) => url)).not.toContain(lostUrl);
+      const joined = await add(second, 'd');
+      await untilRedundant(joined);
+      await untilNamed(joined, 3);
+      expect(await (await fetch(`${joined.url}/t/acme/v1/kv/k?${longTimeout}`)).text()).toBe(
+        'acme',
+      );
+    };
+    await withGrowableCluster(replace, undefined, undefined, withAdmin);
+  },
+);
+
 it('a fourth node takes over from one that is removed while it serves', {
   tags: 'nightly',
 }, async () => {
