@@ -1,5 +1,5 @@
 /**
- * Lets a procedure win against other writes of its keys (docs/decisions/running-procedures.md). After a conflict, the
+ * Lets a procedure win against other writes of its keys (procedures/README.md). After a conflict, the
  * call holds those keys: new writes to them wait while the earlier ones are applied, and until its commit is queued.
  *
  * A hold only changes the order of writes that have not been proposed. The commit's comparisons still decide.
