@@ -42,7 +42,8 @@ export class BatchSupport {
 }
 
 /** How the source of `fetch` reads in browsers, Workers and Bun, in Node, and in versions of Deno. */
-const ownSource = /^function fetch\(\) \{\s*\[native code\]|internal\/deps\/undici|execute 'fetch'|\blazyFetch\(\)\.fetch\(/;
+const ownSource =
+  /^function fetch\(\) \{\s*\[native code\]|internal\/deps\/undici|execute 'fetch'|\blazyFetch\(\)\.fetch\(/;
 const isOwn = new WeakMap<object, boolean>();
 
 /**

@@ -32,6 +32,9 @@ const disturbances: Readonly<Record<string, Choice>> = {
   },
 };
 
+/** Whether concurrent calls share requests. Tests and mutants rely on what the first seeds do without that. */
+const isSharing = ({ seed }: Run) => seed > 12 && seed % 2 === 1;
+
 /** Returns the kinds of event that occurred. */
 export async function runTransactions(run: Run, name: string): Promise<ReadonlySet<string>> {
   const { fleet, random } = run;
@@ -56,7 +59,7 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
     hasMixedVersions && repeat(20_000, changeVersion),
   ];
   const lossRate = random.pick([0, 0.03, 0.15]);
-  const isCrowded = run.chance(0.5);
+  const isCrowded = !isSharing(run) && run.chance(0.5);
   const mix = {
     lists: random.pick(isCrowded ? [0.7, 1] : [0.1, 0.4, 1, 1]),
     deletes: random.pick([0.2, 0.5]),
@@ -65,14 +68,17 @@ export async function runTransactions(run: Run, name: string): Promise<ReadonlyS
     // Tests and mutants rely on what the first seeds do without queries.
     queries: run.seed < 10 ? 0 : random.pick([0, 0.5, 1, 1]),
   };
+  // Procedures and queries share no requests.
+  if (isSharing(run)) Object.assign(mix, { procedures: 0.1, queries: random.pick([0, 0.2]) });
   const call: typeof transact = (...given) =>
     (run.chance(mix.procedures) ? callProcedure : transact)(...given);
   const clients = Array.from({ length: random.integer(2, 5) }, async () => {
     const db = clientOf(run, name, lossRate);
-    const rounds = (run.isLong ? 40 : 15) / (isCrowded ? 3 : 1);
+    const hasBursts = isCrowded || isSharing(run);
+    const rounds = (run.isLong ? 40 : 15) / (hasBursts ? 3 : 1);
     for (let count = 0; count < rounds; count++) {
       // Calls that arrive together read each other's pending writes, or conflict.
-      const size = isCrowded ? random.integer(4, 12) : run.chance(0.1) ? 4 : 1;
+      const size = hasBursts ? random.integer(4, 12) : run.chance(0.1) ? 4 : 1;
       const together = Array.from({ length: size }, async () => {
         if (isCrowded) await fleet.sleep(random.pick([0, 0, 2, 10, 40]));
         const other = run.chance(0.5) ? get : write;
@@ -156,7 +162,10 @@ function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Clien
     const sent = send();
     run.inBackground(sent);
     const { response, body } = await sent;
-    if (response === null || run.chance(lossRate)) throw new Error('connection lost');
+    const isLost = response === null || run.chance(lossRate);
+    if (url.endsWith('/v1/batch') && String(init.body).includes(receipts))
+      run.events.add(isLost ? 'lost batch of commits' : 'batch of commits');
+    if (isLost) throw new Error('connection lost');
     const turn = response.headers.get('kv-turn');
     if (turn) run.events.add(`turn ${turn}`);
     if (response.ok && String(init.body).includes('"guard"'))
@@ -167,14 +176,9 @@ function clientOf(run: Run, name: string, lossRate: number, outageMs = 0): Clien
     if (cutUntilMs > 0 && outageMs > 90_000 && response.ok) run.events.add('late resend ok');
     if (/follower|learner/.test(response.headers.get('kv-served-by') ?? ''))
       run.events.add('read at a follower');
-    if (response.ok && url.endsWith('/v1/batch') && String(init.body).includes('/v1/txn'))
-      run.events.add('commit in a batch');
-    if (response.ok && url.endsWith('/v1/batch') && String(init.body).includes('resend-age'))
-      run.events.add('resend in a batch');
     return new Response(body, response);
   };
-  // Tests and mutants rely on what the first seeds do without sharing.
-  const binding = run.seed > 12 && run.seed % 2 === 1 ? sharingBinding(fetch) : { fetch };
+  const binding = isSharing(run) ? sharingBinding(fetch) : { fetch };
   const store = { ...binding, cacheKey: [run, name], procedures: { fetch } };
   return connect(store, {
     tenant: name,

@@ -41,6 +41,15 @@ test('simulated transactions with queries are strictly serializable', {
   expect(required.filter((event) => !events.has(event))).toEqual([]);
 });
 
+test('simulated transactions that share requests are strictly serializable', {
+  tags: 'long',
+  timeout: 300_000,
+}, async () => {
+  const events = await eventsOf([17, 19, 21]);
+  const required = ['batch of commits', 'lost batch of commits'];
+  expect(required.filter((event) => !events.has(event))).toEqual([]);
+});
+
 const get = (key: string, value: string | null): Step => ({ type: 'get', key, value });
 const put = (key: string, value: string, ttlMs?: number): Step => ({
   type: 'put',
