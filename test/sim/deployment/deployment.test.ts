@@ -20,7 +20,7 @@ function check(seed: number, focus?: Focus): Promise<ReadonlySet<string>> {
 test('a simulated deployment keeps its promises', { timeout: 900_000 }, async () => {
   const events = new Set<string>();
   // Few seeds have a wake call during a move.
-  for (const seed of [...seeds, 40]) for (const event of await check(seed)) events.add(event);
+  for (const seed of [...seeds, 43]) for (const event of await check(seed)) events.add(event);
   // The checks would also pass if nothing happened, or if every request failed.
   const rows = Object.keys({ ...operations, ...faults });
   const responses = [
