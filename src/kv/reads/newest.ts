@@ -30,9 +30,9 @@ export function newestOf(
   keys: readonly Uint8Array[],
   mayCache: boolean,
 ): (NewestVersion | null)[] {
-  const { recent: reads } = store;
+  const { recent } = store;
   const names = keys.map((key) => (key.length > cachedKeyBytesMax ? null : binaryString(key)));
-  const found = names.map((name) => (name === null ? null : (reads.find(name) ?? null)));
+  const found = names.map((name) => (name === null ? null : (recent.find(name) ?? null)));
   const uncachedIndexes = [...found.keys()].filter((at) => found[at] === null);
   const uncachedKeys = uncachedIndexes.map((at) => keys[at] as Uint8Array);
   eachNewest(store, uncachedKeys, (index, latest) => {
@@ -41,7 +41,7 @@ export function newestOf(
     const newest = { rev, created, version, lease, value: store.versions.copyOf(latest) };
     found[at] = newest;
     const name = names[at] ?? null;
-    if (mayCache && name !== null) reads.keep(name, newest);
+    if (mayCache && name !== null) recent.keep(name, newest);
   });
   return found;
 }
