@@ -10,7 +10,8 @@ import { foundingSlots } from '../../../src/common/protocol/limits.ts';
 import { defaultTenant, type MemberStatus } from '../../../src/common/protocol/member.ts';
 import { configOf } from '../../../src/common/settings/config.ts';
 import { readGroupMove } from '../../../src/control/members/group-move.ts';
-import { type ControlContext, RegistryError } from '../../../src/control/registry.ts';
+import { type ControlContext, RegistryError, readRow } from '../../../src/control/registry.ts';
+import { usageKey } from '../../../src/control/rows/record.ts';
 import type { GroupRequest, Served } from '../../../src/group/result.ts';
 import { memberStatus, type Unreachable } from '../../../src/group/status.ts';
 import { type NodeList, nodeList, nodeOf } from '../../common/node-list.ts';
@@ -37,7 +38,12 @@ export async function isDefaultBlocked(context: ControlContext): Promise<boolean
   if (!(await areBlank((node) => !unreachable.includes(node)))) return false;
   try {
     // A standalone server's `default` has one member, which the other slots do not know until it has grown.
-    return (await readGroupMove(context, defaultTenant)) === null;
+    // The registry has its report even if it has not begun to grow.
+    const [move, report] = await Promise.all([
+      readGroupMove(context, defaultTenant),
+      readRow(context, usageKey(defaultTenant)),
+    ]);
+    return move === null && report === null;
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
     return false;

@@ -270,6 +270,47 @@ it.for([0, 1, 2])(
   },
 );
 
+it("a node that has the only member of a standalone server's `default` is not removed while it is down", {
+  tags: 'long',
+}, async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-converted-'));
+  const servers: Server[] = [];
+  try {
+    await withServer({ dataDir: join(directory, 'a'), members: 1, env: withAdmin }, async (old) => {
+      await fetch(`${old.url}/v1/kv/k`, { method: 'PUT', body: 'old' });
+      const headers = { authorization: 'Bearer secret' };
+      await eventually(async () => {
+        const response = await fetch(`${old.url}/admin/tenants/default`, { headers });
+        expect(await response.json()).toHaveProperty('usage');
+      });
+    });
+    const starts = await Promise.all(
+      (await optionsForNodes()).map(async (options) => {
+        const dataDir = join(directory, options.name);
+        const cluster = await joinCluster(options, dataDir, () => {});
+        const node = { cluster, host: options.host, port: options.port };
+        return async () => servers.push(await startServer({ dataDir, node, env: withAdmin }));
+      }),
+    );
+    // The first node fails before it serves, so `default` has not begun to grow.
+    for (const start of starts.slice(1)) await start();
+    const [second] = servers as [Server];
+    const response = await fetch(`${second.url}/v3/cluster/member/remove`, {
+      method: 'POST',
+      headers: { 'grpc-timeout': '10S' },
+      body: JSON.stringify({ ID: '1' }),
+    });
+    expect(await response.text()).toContain('no leader');
+    await starts[0]?.();
+    await eventually(async () =>
+      expect(await (await fetch(`${second.url}/v1/kv/k`)).text()).toBe('old'),
+    );
+  } finally {
+    await Promise.all(servers.map((server) => server.stop()));
+    rmSync(directory, { recursive: true, force: true });
+  }
+});
+
 it('a fourth node takes over from one that is removed while it serves', {
   tags: 'nightly',
 }, async () => {
