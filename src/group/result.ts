@@ -95,6 +95,7 @@ export const memberLocalErrors: ReadonlySet<string> = new Set<EtcdErrorName>([
  * without storing the refusal (src/kv/commands/once.ts).
  */
 export const inconclusiveErrors: ReadonlySet<EtcdErrorName> = new Set([
+  'ChangedSince',
   'ClocksDisagree',
   'ClockUnconfirmed',
   'Corrupt',
@@ -118,9 +119,11 @@ export const inconclusiveErrors: ReadonlySet<EtcdErrorName> = new Set([
   'TenantMigrating',
   'TenantSuspended',
   'TooManyLeases',
+  'TooManyOps',
   'TooManyRequests',
   'TooManyVisits',
   'TooMuchHistory',
+  'TooMuchToRevert',
   'UserEmpty',
   'WritesRefused',
 ]);

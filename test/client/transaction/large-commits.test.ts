@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a member of a transaction's body; nobody awaits it.
 /** Commits with more operations than etcd's transactions, and large results of procedures, in virtual time. */
-import { expect } from 'vitest';
+import { expect, vi } from 'vitest';
 import { type Client, procedure, type Transaction } from '../../../client/index.ts';
 import { baseRulesVersion } from '../../../src/kv/common/rules-versions.ts';
 import { thisCode } from '../../../src/node-do/platform.ts';
@@ -77,6 +77,24 @@ virtual('a refused large commit can be repeated with its key after the upgrade',
   await expect(send()).rejects.toMatchObject({ code: 'txn-too-large' });
   runLastRelease(tenant, false);
   expect((await send()).results).toHaveLength(200);
+});
+
+virtual('the refusal of a second copy leaves the outcome of the first unknown', async (tenant) => {
+  const { db, members } = tenant;
+  const carry = members.carry.bind(members);
+  // The router's connection breaks, but its call arrives later.
+  vi.spyOn(members, 'carry').mockImplementationOnce((...call) => {
+    void tenant.sleep(3_000).then(() => carry(...call));
+    return Promise.reject(new Error('Network connection lost.'));
+  });
+  members.drop = ({ from, to }) => from === 3 || to === 3;
+  members.stop(1, 'deployment');
+  const then = keys(200).map((key) => ({ type: 'put', key, value: 1 }) as const);
+  const error = await db.txn({ then }).catch((error) => error);
+  members.drop = () => false;
+  await tenant.sleep(10_000);
+  expect(await db.count({ prefix: 'invoices/' })).toBe(200);
+  expect(error).toMatchObject({ outcome: 'unknown' });
 });
 
 virtual("long lists and the router's own steps adopt no rules", async (tenant) => {
