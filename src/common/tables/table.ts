@@ -1,4 +1,4 @@
-/** Reads a table's definition, and turns its records into rows. client/tables/definition.ts has the same checks. */
+/** Reads a table's definition, and turns its records into rows. client/tables/table.ts has the same checks. */
 import { prefixEnd } from '../util/bytes.ts';
 import { binaryString, fromBinaryString } from '../util/intervals.ts';
 import { type Cell, cellOf, cellsOf, type Field, isBad, stringLengthMax } from './frozen/cells.ts';
