@@ -99,6 +99,14 @@ describe('a revert', () => {
     const { revision } = await world.settle(db.put('orders/2', 'new'));
     await post('/v3/kv/compaction', { revision });
     expect(await revert()).toEqual(first);
+    const other = { 'idempotency-key': 'other' };
+    expect(await post('/v1/revert', { prefix: 'orders/', at: '5m' }, other)).toMatchObject({
+      code: 'compacted',
+    });
+    // The check of the time is answered, but the request for the stored response is not.
+    let calls = 0;
+    group.drop = ({ from }) => from === 0 && ++calls > 1;
+    expect(await revert()).toMatchObject({ outcome: 'unknown' });
   });
 
   test('that is refused or a dry run adopts no rules', async () => {

@@ -59,6 +59,8 @@ const override = 'to accept that, set force (`quorate revert --force`)';
 const checks = ['compacted', 'time-unknown', 'move-unfinished'] as const;
 /** No tenant reaches this revision, so a revert to it can only return a stored response. */
 const unreachable = BigInt(Number.MAX_SAFE_INTEGER);
+/** The refusals of that revert which show that there is none. The second is that of the key itself, in `send`. */
+const nothingStored = ['future-revision', 'bad-request'] as const;
 
 export async function revert(
   call: Call,
@@ -77,8 +79,9 @@ export async function revert(
     if (!once || body.dry_run || !checks.some((code) => isRefusal(error, code))) throw error;
     // An earlier copy may have passed the check that has refused this one.
     const value = { ...fields, revision: unreachable };
-    const stored = await send({ ...call, isFollowUp: true }, value, false).catch(() => null);
-    if (!stored) throw error;
+    const stored = await send({ ...call, isFollowUp: true }, value, false).catch((failure) => {
+      throw nothingStored.some((code) => isRefusal(failure, code)) ? error : failure;
+    });
     return responseOf(stored, body, null, undefined);
   }
 }
