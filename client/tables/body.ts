@@ -8,6 +8,7 @@ export type QueryKind = 'select' | 'aggregate';
 export interface QueryBody {
   readonly table: Omit<Table, 'schema'>;
   readonly where?: unknown;
+  readonly order_by?: unknown;
   readonly group_by?: unknown;
   readonly limit?: unknown;
   readonly cursor?: unknown;

@@ -288,6 +288,14 @@ virtual('without a limit, a query returns every row or throws', async (tenant) =
   expect(await db.select(lots)).toMatchObject({ items: { length: 1_000 }, cursor: null });
 });
 
+virtual('a loop that changes the sort values gets each row once', async ({ db }) => {
+  await load(db, 1_001, () => lot('a'));
+  const keys: string[] = [];
+  for await (const { key } of db.select(lots, { orderBy: { sku: 'asc' } }))
+    if (keys.push(key) <= 3) await db.put(key, lot('b'));
+  expect(keys).toEqual(keysOf(await db.list({ prefix: 'lots/' })));
+});
+
 virtual(
   'pages lose no row that keeps its sort value, and refuse the cursor of another order',
   async ({ db }) => {
