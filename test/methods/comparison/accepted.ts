@@ -15,4 +15,10 @@ export const accepted: readonly Accepted[] = [
     reason:
       'A guarded write now has an idempotency key, so it survives a lost reply. The program gets as far as its guarded read, which fails with the same error.',
   },
+  {
+    when: 'touch,timeout=call-2s,tenant=implicit,past=restored,data=upgraded,settings=three-members,router=new,client=stale,link=slow,fault=502,lasts=always',
+    symptom: /^not-quorate \(unknown\) became no-answer \(unknown\)$/,
+    reason:
+      'Both builds send the same three attempts. The last 502 arrives just before the timeout in one, and just after it in the other. The outcome is unknown in both.',
+  },
 ];
