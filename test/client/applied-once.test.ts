@@ -7,6 +7,7 @@ import { type Client, type ConnectOptions, connect } from '../../client/index.ts
 import { systemTenant } from '../../src/common/protocol/member.ts';
 import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { defaultLimits } from '../../src/kv/state/store.ts';
+import { StateReader } from '../../src/kv/state-reader.ts';
 import { encodeCommand } from '../../src/node-do/commands.ts';
 import { thisCode } from '../../src/node-do/platform.ts';
 import type { ClusterOptions } from '../sim/cluster.ts';
@@ -78,6 +79,22 @@ describe('a revert', () => {
     ]);
     await world.pass(1_000);
     expect(hashAt(group, 2)).toBe(hashAt(group, 1));
+  });
+
+  test('gets the response of a copy that was applied during its preview', async () => {
+    const { world, db, request } = await damaged();
+    const copy = () => world.settle(db.revert({ ...request, once: 'undo' }));
+    const first = await copy();
+    // A preview takes no virtual time, so the first copy's response is hidden until the second's preview has begun.
+    const hidden = vi.spyOn(StateReader.prototype, 'hasStoredResult').mockReturnValue(false);
+    const preview = vi.spyOn(StateReader.prototype, 'previewRevert');
+    preview.mockImplementation(function* () {
+      yield;
+      hidden.mockRestore();
+      return { ok: false, error: 'ChangedSince' };
+    });
+    expect(await copy()).toEqual(first);
+    expect(preview).toHaveBeenCalledOnce();
   });
 
   test('gets its first response after a restart, and after its time is compacted', async () => {
