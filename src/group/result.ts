@@ -103,6 +103,7 @@ export const inconclusiveErrors: ReadonlySet<EtcdErrorName> = new Set([
   'DeadlineExceeded',
   'DiskFull',
   'FunctionUnlisted',
+  'FutureRev',
   'InvalidAuthToken',
   'LeaderChanged',
   'Misconfigured',
