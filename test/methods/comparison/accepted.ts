@@ -21,4 +21,10 @@ export const accepted: readonly Accepted[] = [
     reason:
       'Both builds send the same three attempts. The last 502 arrives just before the timeout in one, and just after it in the other. The outcome is unknown in both.',
   },
+  {
+    when: 'rate-guard,rival=yes,settings=three-members,router=new,client=new,link=slow,fault=lost-response,lasts=always',
+    symptom: /^unreachable \(unknown\) became no-answer \(unknown\)$/,
+    reason:
+      'A guarded write now has an idempotency key, so it is resent until its timeout. The outcome is unknown in both builds, and the state is the same.',
+  },
 ];
