@@ -97,6 +97,24 @@ describe('a revert', () => {
     expect(preview).toHaveBeenCalledOnce();
   });
 
+  const refusals = [
+    { code: 'precondition-failed', options: { unchangedSince: 1 } },
+    { code: 'future-revision', options: { at: 1_000 } },
+    { code: 'txn-too-large', options: {} },
+  ];
+  const allowOneChange = () => vi.spyOn(defaultLimits, 'changes', 'get').mockReturnValue(1);
+
+  test.for(refusals)('has an unknown outcome after $code only if a copy is lost', async (row) => {
+    allowOneChange();
+    const { world, group, db, request } = await damaged();
+    await world.settle(db.put('orders/2', 'new'));
+    // With `force`, the router's first call is the write.
+    const revert = () => world.settle(db.revert({ ...request, ...row.options, force: true }));
+    await expect(revert()).rejects.toMatchObject({ code: row.code, outcome: 'not-applied' });
+    vi.spyOn(group, 'carry').mockRejectedValueOnce(new Error('Network connection lost.'));
+    await expect(revert()).rejects.toMatchObject({ code: 'commit-timeout', outcome: 'unknown' });
+  });
+
   test('gets its first response after a restart, and after its time is compacted', async () => {
     const { world, group, db, send, request } = await damaged();
     await world.pass(10 * minute);

@@ -1,13 +1,17 @@
 /**
  * The leader refuses writes that no member could apply in one turn, so they never reach the log.
  */
+import { readFileSync } from 'node:fs';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { CommandSchema } from '../../src/common/gen/command_pb.js';
 import { RevertSchema } from '../../src/common/gen/history_pb.js';
+import { isEtcdErrorName } from '../../src/common/protocol/errors.ts';
 import { leasesMax } from '../../src/common/protocol/limits.ts';
+import { inconclusiveErrors } from '../../src/group/result.ts';
 import { encodeBatch } from '../../src/kv/common/batch.ts';
 import { drain } from '../../src/kv/reads/range.ts';
+import { revisionError } from '../../src/kv/reads/revision-times.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { admit } from '../../src/node-do/service/write-gate.ts';
 import { addRole, addUser, deleteRole, grantRole } from '../kv/auth/support.ts';
@@ -54,6 +58,35 @@ describe('a write that scans uncompacted history', () => {
     expect(cluster.status(1).lastIndex).toBe(lastIndex);
     expect(await write(cluster, txn({ success: deletes(40) }))).toBe('response');
   });
+
+  it('is admitted if another copy was applied during the estimate', () => {
+    const sql = new NodeSql();
+    StateMachine.create(sql);
+    const machine = StateMachine.open(sql);
+    vi.spyOn(machine, 'estimateVersionsRead').mockImplementation(function* (_, atMost) {
+      yield;
+      return atMost + 1;
+    });
+    const command = onceOf(txn({ success: deletes(1) }), 'a');
+    expect(tryAdmit(machine, 0, command)).toEqual({ ok: false, error: 'TooMuchHistory' });
+    const admission = admit(machine, 0, command, null);
+    expect(admission.next().done).toBe(false);
+    machine.apply(1, encodeBatch([command], 5));
+    expect(drain(admission)).toEqual({ ok: true, response: 0 });
+  });
+});
+
+it('no unstored refusal of a revert or of the gate settles the other copies of a write', () => {
+  const sources = [
+    'kv/commands/revert.ts',
+    'node-do/service/call-admission.ts',
+    'node-do/service/large-commits.ts',
+    'node-do/service/write-gate.ts',
+  ].map((path) => readFileSync(`${import.meta.dirname}/../../src/${path}`, 'utf8'));
+  const words = new Set([...sources, revisionError].join().match(/(?<=['"])\w+(?=['"])/g));
+  const errors = new Set([...words].filter(isEtcdErrorName));
+  // A compaction is permanent, so later copies fail too. The gate finds the response of an earlier copy.
+  expect([...errors.difference(inconclusiveErrors)]).toEqual(['Compacted']);
 });
 
 describe('a write that reuses stored values', () => {
