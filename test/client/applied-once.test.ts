@@ -4,6 +4,7 @@ import { kvNamespace } from '../../client/entries/kv.ts';
 import { fixedWindow, rateLimiter } from '../../client/entries/rate-limit.ts';
 import { quorateDriver } from '../../client/entries/unstorage.ts';
 import { type Client, type ConnectOptions, connect } from '../../client/index.ts';
+import { markerOf } from '../../src/common/keys/kv-move.ts';
 import { systemTenant } from '../../src/common/protocol/member.ts';
 import { baseRulesVersion } from '../../src/kv/common/rules-versions.ts';
 import { defaultLimits } from '../../src/kv/state/store.ts';
@@ -114,6 +115,29 @@ describe('a revert', () => {
     vi.spyOn(group, 'carry').mockRejectedValueOnce(new Error('Network connection lost.'));
     await expect(revert()).rejects.toMatchObject({ code: 'commit-timeout', outcome: 'unknown' });
   });
+
+  test.for([true, false])(
+    'gets its first response during a move (guarded: %s)',
+    async (isGuarded) => {
+      allowOneChange();
+      const { world, db, resending, request } = await damaged();
+      // For an unfinished move from Workers KV, the router previews each copy. The new keys make that preview fail.
+      const { revision } = await world.settle(db.put(markerOf('', 'other'), ''));
+      const client = resending(() =>
+        db.put('orders/2', 'new').then(() => db.put('orders/3', 'new')),
+      );
+      const sent = { ...request, ...(isGuarded && { unchangedSince: revision }) };
+      expect(await world.settle(client.revert(sent))).toMatchObject({
+        restored: 1,
+        revision: revision + 1,
+      });
+      const code = isGuarded ? 'precondition-failed' : 'txn-too-large';
+      await expect(world.settle(db.revert(sent))).rejects.toMatchObject({
+        code,
+        outcome: 'not-applied',
+      });
+    },
+  );
 
   test('gets its first response after a restart, and after its time is compacted', async () => {
     const { world, group, db, send, request } = await damaged();

@@ -55,8 +55,14 @@ interface Fields extends Pick<Revert, 'key' | 'revision' | 'unchangedSince'> {
 const attemptsMax = 5;
 const override = 'to accept that, set force (`quorate revert --force`)';
 
-/** The refusals that the router decides before it sends the command. */
-const checks = ['compacted', 'time-unknown', 'move-unfinished'] as const;
+/** The refusals that the router's checks and its preview can give without looking the key up. */
+const checks = [
+  'compacted',
+  'time-unknown',
+  'move-unfinished',
+  'precondition-failed',
+  'txn-too-large',
+] as const;
 /** No tenant reaches this revision, so a revert to it can only return a stored response. */
 const unreachable = BigInt(Number.MAX_SAFE_INTEGER);
 /** The refusals of that revert which show that there is none. The second is that of the key itself, in `send`. */
