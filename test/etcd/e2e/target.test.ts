@@ -174,3 +174,18 @@ it('a target that recovers is used again', async () => {
   target.handler = emptyMessage;
   expect((await get(client)).count).toBe(0n);
 });
+
+it('says how to give a token to a bridge or a server that has none', async () => {
+  target.handler = (response) => response.writeHead(401).end(unauthenticated);
+  const tokenless = await startBridge(target.url, []);
+  const caller = new GrpcClient(tokenless.address);
+  try {
+    await expect(get(caller)).rejects.toMatchObject({
+      code: 16,
+      details: expect.stringMatching(/requires a token.*--token.*QUORATE_TOKEN/),
+    });
+  } finally {
+    caller.close();
+    await tokenless.stop();
+  }
+});

@@ -129,7 +129,7 @@ export class Upstream {
     if (failure.code !== GrpcCode.Unauthenticated || userToken !== '') return failure;
     const why =
       this.target.token === null
-        ? 'the target requires a token; start the bridge with --token'
+        ? 'the target requires a token; start the bridge with --token, or the server with QUORATE_TOKEN'
         : "the target rejected this bridge's --token";
     return new CallFailed(GrpcCode.Unauthenticated, why);
   }
