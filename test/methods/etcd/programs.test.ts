@@ -214,7 +214,7 @@ it.skipIf(
   const server = Program.start('scripts/serve.ts', { args, env: { OPEN_DEFAULT: 'true' } });
   onTestFinished(async () => void (await server.stop('SIGTERM')), 60_000);
   const host = await server.waitForOutput(/listening on https:..(\S+)/);
-  const plainUrl = await server.waitForOutput(/alone, (\S+)/);
+  const plainUrl = await server.waitForOutput(/HTTP-only port is (\S+)/);
   const tls = { cacert: 'authority.pem', cert: 'alice.pem', key: 'alice.key' };
   const tlsFiles = Object.values(tls).map((name) => [name, readFileSync(certPath(name), 'utf8')]);
   const startNode = async (name: string) => {
