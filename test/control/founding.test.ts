@@ -126,15 +126,26 @@ describe('rule 22: a name that belongs to another ID gets no group', () => {
     expect(site.newestOf('acme')).toBeNull();
   });
 
-  it('an uploaded snapshot does not become a second group of an EU tenant', async () => {
-    const { site } = await openWithEuTenant();
+  const operator = { authorization: 'Bearer secret' };
+
+  async function expectRefusedUpload(site: Deployment, headers: HeadersInit) {
     await site.must('PUT', '/v1/kv/a', 1);
-    const headers = { authorization: 'Bearer secret' };
-    const snapshot = await site.world.settle(site.fetch('/v1/snapshot', { headers }));
+    const snapshot = await site.world.settle(site.fetch('/v1/snapshot', { headers: operator }));
     expect(snapshot?.status).toBe(200);
     const upload = { method: 'POST', headers, body: snapshot?.body ?? null };
     expect((await site.world.settle(site.fetch('/t/acme/v1/restore', upload)))?.status).toBe(409);
     expect(site.group('acme').status(1).born).toBe(false);
+  }
+
+  it('an uploaded snapshot does not become a second group of an EU tenant', async () => {
+    const { site } = await openWithEuTenant();
+    await expectRefusedUpload(site, operator);
+  });
+
+  // An operator's upload asks the registry first, so only this one relies on the slot's own check.
+  it('an anonymous upload does not become a second group of an EU tenant', async () => {
+    const { site } = await openWithEuTenant({ OPEN_DEFAULT: 'true' });
+    await expectRefusedUpload(site, {});
   });
 
   it('an EU tenant cannot take the name of an implicit tenant', async () => {

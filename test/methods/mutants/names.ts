@@ -56,7 +56,7 @@ export const nameMutants: readonly Mutant[] = [
     within: 'Founder.checkUnused',
     find: "if (verdict === 'gone') return 'exists'",
     replace: '',
-    foundBy: 'an uploaded snapshot does not become a second group',
+    foundBy: 'an anonymous upload does not become a second group',
   },
   {
     rule: 22,
