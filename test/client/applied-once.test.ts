@@ -196,7 +196,7 @@ describe('a revert', () => {
     const registry = fleet.group(systemTenant);
     const hash = new Uint8Array(16);
     const command = { op: { case: 'revert', value: { key: hash, revision: 1n } } } as const;
-    const once = { keyHash: hash, requestHash: hash, command };
+    const once = { keyHash: hash, requestHash: hash, timeMs: BigInt(Date.now()), command };
     const value = encodeCommand({ case: 'once', value: once });
     const reply = await world.settle(registry.request(1, { case: 'command', value }));
     expect(reply.outcome).toMatchObject({ case: 'failure', value: { error: 'NotCapable' } });
