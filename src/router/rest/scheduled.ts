@@ -66,7 +66,7 @@ export async function changeCall(
   bodyText: string,
 ): Promise<Response> {
   const mark = await idempotencyMarkOf(call, bodyText);
-  // The command would make a tenant that has never scheduled a call adopt the newest rules.
+  // A tenant that has never scheduled a call has none to change, so it needs no write.
   const { home } = await readPage(call, {});
   if (!home) return json({ changed: false });
   const steps: Step[] = [{ ...id, action: { case: action, value: true } }];

@@ -245,6 +245,9 @@ withCalls('looking for a call to cancel adopts no rules', async (tenant) => {
     await scheduled.retry('release', 'a'),
     await scheduled.resume(),
   ];
+  await tenant.db.transaction(async (tx) =>
+    tx.put('isScheduled', (await tx.scheduled(release, 'a')) !== null),
+  );
   expect([results, await tenant.rules()]).toEqual([[false, false, false], baseRulesVersion]);
 });
 

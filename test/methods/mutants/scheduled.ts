@@ -330,10 +330,10 @@ const bugs: readonly Mutant[] = [
   },
   {
     bug: 'looking for a call adopts the rules',
-    within: 'changeCall',
-    find: 'if (!home)',
-    replace: 'if (false)',
-    foundBy: 'adopts no rules',
+    within: 'wantsNewRules',
+    find: 'if (!calls.home) return isAdding',
+    replace: 'if (!calls.home) return true',
+    foundBy: 'looking for a call to cancel adopts no rules',
   },
   {
     bug: 'a replaced call leaves its entry behind',
