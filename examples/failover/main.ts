@@ -13,6 +13,7 @@ export interface ClusterNode {
 }
 
 const acknowledged = new Map<string, string>();
+let lastRevision = 0;
 let longestWriteMs = 0;
 let isWriting = true;
 
@@ -21,7 +22,7 @@ async function keepWriting(db: Client): Promise<void> {
     const [key, value] = [`orders/${acknowledged.size}`, crypto.randomUUID()];
     const sentMs = performance.now();
     // The client repeats a write whose response is lost, and it takes effect once.
-    await db.put(key, value);
+    lastRevision = (await db.put(key, value)).revision;
     acknowledged.set(key, value);
     longestWriteMs = Math.max(longestWriteMs, performance.now() - sentMs);
   }
@@ -40,17 +41,28 @@ function moreWrites(): Promise<boolean> {
   return waitFor('writes', async () => acknowledged.size >= wanted);
 }
 
+interface Status {
+  leader: number;
+  /** On your own machines, a member's region is the name of its node. */
+  members: { place: number; region: string; revision?: number }[];
+}
+
+const statusAt = async (node?: ClusterNode) =>
+  (await fetch(`${node?.url}/v1/status`)).json<Status>();
+
 const leaderOf = (running: ClusterNode[]) =>
   waitFor('a leader', async () => {
-    const response = await fetch(`${running[0]?.url}/v1/status`);
-    const status = await response.json<{
-      leader: number;
-      members: { place: number; region: string }[];
-    }>();
+    const status = await statusAt(running[0]);
     const leader = status.members.find(({ place }) => place === status.leader);
-    // On your own machines, a member's region is the name of its node.
     return running.find(({ name }) => name === leader?.region);
   });
+
+async function hasCaughtUp(node: ClusterNode): Promise<boolean> {
+  const { members } = await statusAt(node);
+  return members.some(
+    ({ region, revision = 0 }) => region === node.name && revision >= lastRevision,
+  );
+}
 
 async function hasAllWrites(client: Client): Promise<boolean> {
   const { items } = await client.list({ prefix: 'orders/' });
@@ -85,10 +97,10 @@ export async function showFailover(nodes: ClusterNode[]): Promise<void> {
   );
 
   await killed.start();
+  await waitFor(`node ${killed.name} to catch up`, () => hasCaughtUp(killed));
+  await Promise.all(nodes.filter((node) => node !== killed).map((node) => node.kill()));
   // A serializable read needs no leader. Once the other nodes are gone, only this one can serve it.
   const returned = connect(killed.url, { consistency: 'serializable' });
-  await waitFor(`node ${killed.name} to catch up`, () => hasAllWrites(returned));
-  await Promise.all(nodes.filter((node) => node !== killed).map((node) => node.kill()));
   if (!(await hasAllWrites(returned))) throw new Error(`Node ${killed.name} lacks a write.`);
   console.log(
     `Node ${killed.name} has caught up, and has all ${acknowledged.size} writes in its own copy.`,
