@@ -21,10 +21,10 @@ const buyer = (server: Server) => async (order: string | number) =>
   (await fetch(`${server.url}/buy?order=${order}`)).json();
 const numbers = (count: number) => Array.from({ length: count }, (_, n) => n + 1);
 
-async function rulesOf({ url }: Server): Promise<number> {
-  const { members } = await (await fetch(`${url}/v1/status`)).json<{ members: MemberStatus[] }>();
-  return Math.max(...members.map(({ rules }) => rules?.applied ?? 0));
-}
+const membersOf = async ({ url }: Server) =>
+  (await (await fetch(`${url}/v1/status`)).json<{ members: MemberStatus[] }>()).members;
+const rulesOf = async (server: Server) =>
+  Math.max(...(await membersOf(server)).map(({ rules }) => rules?.applied ?? 0));
 
 it("the manual's procedure sells out in a rush, each call has its author, and no URL starts one", async () => {
   const worker = () => mixedWorker(upgraded, application);
@@ -105,13 +105,28 @@ const hotel = `import { procedure } from 'quorate/client';
     return Response.json(await listed[name](db, input).catch((error) => error.code));
   } };`;
 
-it('followers of the last release apply lists of pending writes, and a wait for db or a late write fails', async () => {
+const caller = (server: Server) => async (path: string) =>
+  (await fetch(`${server.url}/${path}`)).json<number>();
+
+// A stall of the machine can elect a member of the last release, which lists no procedures.
+const retry = { count: 2, condition: /the leader has changed/ };
+
+it('followers of the last release apply lists of pending writes', { retry }, async () => {
   const worker = () => mixedWorker({ ...upgraded, released: [2, 3] }, hotel);
   await withServer({ worker }, async (server) => {
-    const call = async (path: string) => (await fetch(`${server.url}/${path}`)).json<number>();
     await connect(server.url).put('settings', '');
-    const counts = await Promise.all(numbers(60).map((guest) => call(`book/${guest}`)));
+    const counts = await Promise.all(numbers(60).map((guest) => caller(server)(`book/${guest}`)));
     expect(counts.sort((a, b) => a - b)).toEqual(numbers(60));
+    const terms = (await membersOf(server)).map(({ term }) => term);
+    expect(Math.max(...terms), 'the leader has changed').toBe(1);
+    expect(server.log()).not.toContain('ran in its caller');
+  });
+});
+
+it('a wait for db or a late write fails', async () => {
+  await withServer({ worker: () => mixedWorker(upgraded, hotel) }, async (server) => {
+    const call = caller(server);
+    await connect(server.url).put('settings', '');
     for (const _ of numbers(5))
       expect([await call('hash/a'), await call('slip/a')]).toEqual([32, 'invalid-value']);
     expect(await call('stray/a')).toBe('invalid-value');
