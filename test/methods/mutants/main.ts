@@ -94,7 +94,8 @@ async function checkMutant(mutant: Mutant): Promise<string | null> {
     baselines.set(namePattern, baseline);
     if (baseline.length === 0)
       return `no test${rule ? ` of rule ${rule}` : ''} is named "${foundBy}"`;
-    if (baseline.some((error) => error !== null)) return `"${foundBy}" fails without the bug`;
+    const failure = baseline.find((error) => error !== null);
+    if (failure) return `"${foundBy}" fails without the bug: ${failure}`;
     const errors = (await runTests(paths, namePattern, change)).filter((error) => error !== null);
     if (errors.length === 0) return `"${foundBy}" passes with the bug`;
     // A test may also fail for the wrong reason, such as a timeout on a busy machine.
