@@ -43,6 +43,11 @@ async function start(groups: ClusterOptions = {}) {
     db,
     send,
     open,
+    post(path: string, body: object, more = {}) {
+      const headers = { authorization: 'Bearer secret', ...more };
+      const init = { method: 'POST', headers, body: JSON.stringify(body) };
+      return world.settle(send(`http://a${path}`, init).then((response) => response.json()));
+    },
     rules: () => group.status(1).rules?.applied,
     stored: () => machineAt(group, 1).responses.total,
     /** A client whose proxy sends each successful write twice, and calls `between` after the first copy. */
@@ -140,14 +145,9 @@ describe('a revert', () => {
   );
 
   test('gets its first response after a restart, and after its time is compacted', async () => {
-    const { world, group, db, send, request } = await damaged();
+    const { world, group, db, post, request } = await damaged();
     await world.pass(10 * minute);
     await world.settle(db.put('orders/1', 'worse'));
-    const post = async (path: string, body: object, more = {}) => {
-      const headers = { authorization: 'Bearer secret', ...more };
-      const init = { method: 'POST', headers, body: JSON.stringify(body) };
-      return world.settle(send(`http://a${path}`, init).then((response) => response.json()));
-    };
     const revert = () =>
       post('/v1/revert', { prefix: 'orders/', at: '5m' }, { 'idempotency-key': 'undo' });
     const first = await revert();
@@ -166,6 +166,40 @@ describe('a revert', () => {
     let calls = 0;
     group.drop = ({ from }) => from === 0 && ++calls > 1;
     expect(await revert()).toMatchObject({ outcome: 'unknown' });
+  });
+
+  test.for([true, false])(
+    'has an unknown outcome once its response is forgotten (compacted: %s)',
+    async (isCompacted) => {
+      vi.spyOn(defaultLimits, 'onceRecords', 'get').mockReturnValue(4);
+      const { world, db, post, request } = await damaged();
+      const guarded = { ...request, unchanged_since: request.at + 1 };
+      const revert = (prefer = {}) =>
+        post('/v1/revert', guarded, { 'idempotency-key': 'undo', ...prefer });
+      expect(await revert()).toMatchObject({ restored: 1 });
+      for (const n of numbers(8)) {
+        await world.pass(2 * minute);
+        await world.settle(db.put('orders/2', n, { once: `order-${n}` }));
+      }
+      if (isCompacted) await post('/v3/kv/compaction', { revision: request.at + 3 });
+      expect(await revert({ prefer: 'resend-age=1000' })).toMatchObject({
+        code: 'resend-too-late',
+        outcome: 'unknown',
+      });
+      const code = isCompacted ? 'compacted' : 'precondition-failed';
+      expect(await revert({ prefer: 'resend-age=60' })).toMatchObject({ code });
+    },
+  );
+
+  test('gets its first response after the tenant is suspended', async () => {
+    const { world, send, post, request } = await damaged();
+    const revert = (key: string) => post('/v1/revert', request, { 'idempotency-key': key });
+    const first = await revert('undo');
+    const headers = { authorization: 'Bearer secret' };
+    const init = { method: 'PATCH', headers, body: '{"state":"suspended"}' };
+    await world.settle(send('http://a/admin/tenants/default', init));
+    expect(await revert('undo')).toEqual(first);
+    expect(await revert('other')).toMatchObject({ code: 'tenant-suspended' });
   });
 
   test('that is refused or a dry run adopts no rules', async () => {

@@ -62,6 +62,7 @@ const checks = [
   'move-unfinished',
   'precondition-failed',
   'txn-too-large',
+  'tenant-suspended',
 ] as const;
 /** No tenant reaches this revision, so a revert to it can only return a stored response. */
 const unreachable = BigInt(Number.MAX_SAFE_INTEGER);
