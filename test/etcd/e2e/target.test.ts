@@ -89,7 +89,7 @@ const targets: readonly (readonly [string, StubHandler, object])[] = [
   [
     'refuses the secret',
     (response) => response.writeHead(401).end(unauthenticated),
-    { code: 16, details: "the target rejected this bridge's --token" },
+    { code: 16, details: 'the target rejected the token in --token or QUORATE_TOKEN' },
   ],
 ];
 

@@ -130,7 +130,7 @@ export class Upstream {
     const why =
       this.target.token === null
         ? 'the target requires a token; start the bridge with --token, or the server with QUORATE_TOKEN'
-        : "the target rejected this bridge's --token";
+        : 'the target rejected the token in --token or QUORATE_TOKEN';
     return new CallFailed(GrpcCode.Unauthenticated, why);
   }
 
