@@ -107,9 +107,14 @@ it('the session Worker leaves no key behind, and its bill includes the cleanup',
 });
 
 it("a refused visitor at 2,000 requests a second makes no other visitor's request fail", async () => {
-  const flood = await measureFlood({ application: sessionWorker, isolates: 8 }, 1);
+  const setup = { application: sessionWorker, isolates: 8 };
+  const flood = await measureFlood(setup, 1);
   expect(flood).toMatchObject({ admitted: 20, others: 100, othersFailed: 0 });
-  expect(flood.objectRequests).toBeLessThan(1_000);
+  // Until its isolate has seen a refusal, each write peeks up to three times.
+  expect(flood.objectRequests).toBeLessThan(1_200);
+  // After that, the objects get little more than the other visitors' 100 requests a second.
+  const longer = await measureFlood(setup, 2);
+  expect(longer.objectRequests - flood.objectRequests).toBeLessThan(200);
 });
 
 it('finds the rate at which a shared object saturates', async () => {
