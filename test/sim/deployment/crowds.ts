@@ -45,13 +45,13 @@ export async function recoverCrowd(run: Run): Promise<void> {
       throw new Violation(`a recovery has dropped a tenant: ${text}`);
   }
 
-  // A tenant is in progress from the writing of its backup until the listing that confirms it.
+  // A tenant is in progress from the writing of its backup until it has been read back.
   const saving = new Set<string>();
   let widest = 0;
   fleet.bucket.before = (operation, key) => {
-    const [folder = ''] = key.split('/');
-    if (operation === 'put') widest = Math.max(widest, saving.add(folder).size);
-    if (operation === 'list') saving.delete(folder);
+    if (!key.endsWith('.snapshot')) return;
+    if (operation === 'put') widest = Math.max(widest, saving.add(key).size);
+    if (operation === 'get') saving.delete(key);
   };
   fleet.bucketMs = 200;
   await checkBackedUpAgain(run, [...crowd, 'purged']);
