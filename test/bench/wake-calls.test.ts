@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The router wakes a sleeping tenant's follower together with its leader. Waking takes time in this emulation. */
 import { expect, it } from 'vitest';
 import { applications, asOperator, type Site, withSite } from '../../bench/app/applications.ts';

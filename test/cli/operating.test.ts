@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The operator's commands against real servers. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The limiter, the session Worker and Better Auth's storage in a full tenant, in virtual time. */
 import { expect, onTestFinished, test } from 'vitest';
 import { applications, asOperator, Site } from '../../bench/app/applications.ts';

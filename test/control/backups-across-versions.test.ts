@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Backups and their tokens pass between this version and the last release, whose real Worker writes and restores them. */
 import { afterEach, expect, test } from 'vitest';
 import { MixedCloud } from '../sim/deployment/versions.ts';

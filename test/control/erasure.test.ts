@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** An erasure removes one customer's tenants and backups, and nobody else's. */
 import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../client/entries/admin.ts';
@@ -131,9 +131,7 @@ describe.each([
     await expectErased(site);
   });
 
-  test('is erased completely or not at all, wherever the router crashes', {
-    tags: ['nightly'],
-  }, async () => {
+  test('is erased completely or not at all, wherever the router crashes', async () => {
     for (let calls = 0, response = null; response === null; calls += 3) {
       const { site, id } = await signUp();
       await restore(site);

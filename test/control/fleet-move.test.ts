@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Moves between regions, the leader's region and automatic replacement, in virtual time. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import type { TenantUsage } from '../../src/common/reports/usage.ts';

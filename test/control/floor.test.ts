@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** An emptied tenant continues its revisions, and counts as empty until it is used. */
 import { describe, expect, test } from 'vitest';
 import { type Deployment, minute } from '../sim/disaster.ts';

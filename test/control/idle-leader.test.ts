@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** A leader that restarts has forgotten which members are behind, and no client wakes an idle tenant. */
 import { afterEach, expect, test, vi } from 'vitest';
 import type { TenantId } from '../../src/common/protocol/member.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Nodes that stay down, and the copies that they leave behind, in a simulated cluster. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { defaultTenant, systemTenant, type TenantId } from '../../src/common/protocol/member.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Deployments with more tenants than fit in a page, in the benchmark's emulation of Cloudflare. */
 import { transformSync } from 'esbuild';
 import { afterEach, expect, test, vi } from 'vitest';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Adding and removing nodes with etcd's member calls, in a simulated cluster. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { founderSlots, nodeList } from '../../self-hosted/common/node-list.ts';

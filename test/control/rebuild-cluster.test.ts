@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** `--force-new-cluster`, in a simulated cluster. */
 import { expect } from 'vitest';
 import { nodeList } from '../../self-hosted/common/node-list.ts';

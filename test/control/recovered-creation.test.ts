@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The registry is recovered from a member whose record of a tenant is still `creating`. */
 import { afterEach, describe, expect } from 'vitest';
 import { beginRebuild, finishRebuild } from '../../self-hosted/worker/endpoints/rebuild/cluster.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** What each kind of copy does with scheduled calls, and what the operator learns of it. */
 import { describe, expect, test, vi } from 'vitest';
 import { nodeMetrics } from '../../self-hosted/worker/parts/node-metrics.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Restores of the whole deployment during other faults. A restore never reports more success than
  * it achieved.

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** A purge of replaced data does not erase the customer, but a purge of the last successor does. */
 import { describe, expect, test } from 'vitest';
 import { Bucket, Deployment } from '../sim/disaster.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Where stores return, in the benchmark's emulation of Cloudflare. The operator is in Europe. */
 import { expect, test } from 'vitest';
 import { bundleFile } from '../../bench/app/bundle.ts';
@@ -55,9 +55,7 @@ test('stores keep their places through a dry run, a replacement and two recoveri
   site.close();
 });
 
-test('a restore in place and an emptying keep the place, unless a read chose it', {
-  tags: 'nightly',
-}, async () => {
+test('a restore in place and an emptying keep the place, unless a read chose it', async () => {
   const site = new Stores(bundle, 'uncounted', { OPEN_TENANTS: 'true' });
   await site.populate(0);
   await site.world.settle(site.signUp('acme', 'apac'));
@@ -79,7 +77,7 @@ test('a restore in place and an emptying keep the place, unless a read chose it'
   next.close();
 });
 
-test('a store whose region is down returns near the registry', { tags: 'nightly' }, async () => {
+test('a store whose region is down returns near the registry', async () => {
   const lost = new Stores(bundle, 'uncounted', { MEMBERS: '1' });
   await lost.populate(3);
   await lost.backUp();

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Mixes writes, scheduled and requested backups, deletions and restores under several retention rules. The model knows
  * only the operator's actions and when each backup appeared. It reads no marks, and shares no code with retention.

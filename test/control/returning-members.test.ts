@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Members that return after a recovery has given up their group (consensus rule 23). */
 import { describe, expect, test } from 'vitest';
 import { type GroupStatus, newestOf } from '../../src/group/status.ts';

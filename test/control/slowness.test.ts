@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Slow storage, links and starts, with the real client, router and registry in virtual time. */
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Envelopes } from '../../src/node-do/peers/envelopes.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Backups that stop are reported, and continue after a fast clock is corrected. */
 import { afterEach, expect, vi } from 'vitest';
 import { RoundStep } from '../../src/control/backups/round.ts';

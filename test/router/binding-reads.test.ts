@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The local reads of the binding `KV` in virtual time, at the moment that a distant write returns. */
 import { transformSync } from 'esbuild';
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Tenants are isolated from each other. The tests iterate over the router's route table and all /v3
  * RPCs, so they cover a new route automatically.

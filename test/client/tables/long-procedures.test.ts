@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Procedures whose queries are too long for an ordinary run, beside writes, expiry, compactions and new leaders. */
 import { expect } from 'vitest';
 import type { Client, Transaction } from '../../../client/index.ts';

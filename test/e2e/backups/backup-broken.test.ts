@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Interrupted snapshot downloads and uploads: the client disconnects, or the service is killed. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { type ClientRequest, get, request } from 'node:http';

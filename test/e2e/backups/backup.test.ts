@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Takes a snapshot of a tenant under write load, restores it as another tenant, and compares the
  * two at the snapshot's revision. Set BACKUP_KEYS=500000 to time a large tenant.

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Locks, elections and `remember` in a Worker, while their callers fail and leaders crash. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';

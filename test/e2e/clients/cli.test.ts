@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 // @module-tag linux
 /**
  * The `quorate` command passes bytes through unchanged, and reports the outcome in its exit code.

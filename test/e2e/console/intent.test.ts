@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The console changes only what its user has seen and confirmed, even if the user is in a hurry. */
 import type { Page } from 'playwright-core';
 import { describe, expect, it } from 'vitest';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The console's Keys page in a browser, against the real service. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -186,7 +186,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     expect(await db.get('f/b')).not.toBeNull();
   });
 
-  it('reverts a large folder atomically', { tags: 'nightly' }, async () => {
+  it('reverts a large folder atomically', async () => {
     const db = clientOf('past-large');
     const keys = Array.from({ length: 300 }, (_, at) => `many/${at}`);
     const putAll = async (value: string) => {
@@ -226,9 +226,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     expect(new Set(items.map((item) => item.revision)).size).toBe(1);
   });
 
-  it('reads the history through a revision that changed more keys than a page has', {
-    tags: 'nightly',
-  }, async () => {
+  it('reads the history through a revision that changed more keys than a page has', async () => {
     const db = clientOf('past-long');
     const revisions: number[] = [];
     for (let first = 0; first < 6_200; first += 100) {
@@ -369,7 +367,7 @@ describe.skipIf(isBrowserMissing)('the Keys page', () => {
     expect(leased?.revision).toBe(a?.revision);
   });
 
-  it('shows many keys and a value of 1 MB without a pause', { tags: 'nightly' }, async () => {
+  it('shows many keys and a value of 1 MB without a pause', async () => {
     const db = clientOf('large');
     const put = (key: string, value: string) => ({ type: 'put', key, value }) as const;
     for (let first = 0; first < scaled(100_000); first += 100) {

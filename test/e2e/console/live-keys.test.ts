@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The Keys page finishes its jobs beside an application, and writes what its previews say. */
 import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

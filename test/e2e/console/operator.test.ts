@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The operator's pages of the console: overview, backups, leases, tokens and the audit log. */
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * The Overview page, the diagram of members and the banner on every page, against the real service.
  */

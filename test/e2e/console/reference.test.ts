@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * The API reference at /docs/ in a browser, for a deployment that requires a token and has no
  * console.

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The console reports only what has happened, and offers the next step. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

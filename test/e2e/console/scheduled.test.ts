@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The console's page of scheduled calls. The server has no application code, so its calls come from a backup. */
 import type { Route } from 'playwright-core';
 import { beforeAll, describe, expect, it, vi } from 'vitest';

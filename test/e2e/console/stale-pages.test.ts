@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Pages act on the tenant, the token and the settings that they have shown. */
 import type { Page, Route } from 'playwright-core';
 import { describe, expect, it } from 'vitest';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The Keys page with a real kube-apiserver's data, other protobuf values, and secrets. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

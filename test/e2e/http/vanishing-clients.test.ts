@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * A request may carry other clients' requests to the leader in a batch (src/group/batches.ts). If
  * its own client disconnects meanwhile, the other clients are not affected.

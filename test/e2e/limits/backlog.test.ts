@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** A backlog of scheduled calls (backlog.ts) on workerd, under Cloudflare's limits (worker.ts). */
 import { expect, it } from 'vitest';
 import { connect } from '../../../client/index.ts';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The page of examples/customers in Chromium, under lost responses, second tabs and ended sessions. */
 import type { Miniflare } from 'miniflare';
 import type { Browser, Cookie, Page, Route } from 'playwright-core';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 // @module-tag linux
 /** Each step of docs/start/ticket-shop.md prints what the page shows. package.test.ts runs the shop's own tests. */
 import { exec, execFile } from 'node:child_process';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The templates' `deploy:store`, with the real Wrangler and the variable that Workers Builds sets. */
 import { spawnSync } from 'node:child_process';
 import {

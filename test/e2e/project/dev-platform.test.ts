@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 // @module-tag linux
 /** Tests the server of `npm start`, which takes Cloudflare's branches on real workerd. */
 import { spawnSync } from 'node:child_process';
@@ -128,7 +128,7 @@ it('takes no member of a tenant with users away without the token', async () => 
   expect(await statusCodeOf(away, 'PUT', { authorization: `Bearer ${server.token()}` })).toBe(200);
 });
 
-it('runs the drill to its end, without claiming Cloudflare', { tags: 'nightly' }, () => {
+it('runs the drill to its end, without claiming Cloudflare', () => {
   const flags = ['--drill', '--json', '--token', server.token()];
   const { stdout } = spawnSync(process.execPath, [
     'test/support/quorate.ts',

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 // @module-tag linux
 /**
  * `npm run dev`, a newcomer's first command, serves requests, keeps its data and leaves no process

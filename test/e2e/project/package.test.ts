@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * Builds and packs the three packages, and uses them in empty directories with nothing but Node and npm.
  * `npm run release` runs this file, and sets PACK_DESTINATION to keep the tarballs that were tested.
@@ -717,7 +717,6 @@ describe('the package quorate-worker', () => {
 });
 
 it('npm run create writes projects that work without their fresh clone', {
-  tags: 'nightly',
   timeout: installMs,
 }, async () => {
   const clone = join(tempDir, 'quorate');
@@ -755,7 +754,6 @@ it('npm run create writes projects that work without their fresh clone', {
 });
 
 it('npm installs it from its repository, and it serves', {
-  tags: 'nightly',
   timeout: installMs,
 }, async () => {
   const empty = join(tempDir, 'cloned');

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 // @module-tag linux
 /** `npm start` of 0.9.0 gave its members no regions. */
 import { mkdtempSync, rmSync } from 'node:fs';

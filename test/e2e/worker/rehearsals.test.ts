@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** `quorate/testing/faults` changes prototypes and fails tests, so its cases run in a Vitest of their own. */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

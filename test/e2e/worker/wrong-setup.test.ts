@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The configurations of the embedding guide and its example, with one mistake at a time, in Wrangler. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Large responses are encoded in pieces, without further copies of the whole. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

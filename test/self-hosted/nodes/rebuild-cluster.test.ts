@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** Follows "Rebuild a cluster" in the manual on real nodes. REBUILD_TENANTS sets the number of tenants. */
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,6 @@ const count = Number(process.env.REBUILD_TENANTS ?? 2);
 const tenants = ['default', ...Array.from({ length: count }, (_, n) => `customer-${n}`)];
 const waitMs = waits.job + 5_000 * count;
 const options = { timeout: 3 * waitMs };
-const nightly = { ...options, tags: 'nightly' } as const;
 const env = { API_TOKEN: 'secret' };
 const force = '--force-new-cluster';
 
@@ -194,7 +193,7 @@ it('rebuilds a cluster from one of three nodes, and then loses that node', optio
   await d.expectKeys('before', 'after', 'mixed');
 });
 
-it('rebuilds a cluster from two of five nodes, despite a crash', nightly, async () => {
+it('rebuilds a cluster from two of five nodes, despite a crash', options, async () => {
   const { a, b, c, d, e } = await filledCluster('a', 'b', 'c', 'd', 'e');
   await Promise.all([a, b, c, d].map((node) => node.kill()));
   await d.spawn(force).waitForOutput(/The registry: recovered/);
@@ -214,7 +213,7 @@ it('rebuilds a cluster from two of five nodes, despite a crash', nightly, async 
   await f.expectKeys('before', 'after');
 });
 
-it('stops members that return after a recovery, also across a rollback', nightly, async () => {
+it('stops members that return after a recovery, also across a rollback', options, async () => {
   const { a, b, c } = await filledCluster('a', 'b', 'c');
   const group = (await c.call('GET', '/v1/status')).members[0].groupId;
   await Promise.all([a.kill(), b.kill()]);

@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** The sockets between busy members of real nodes. faults.test.ts and tls.test.ts cover them too. */
 import { execFileSync } from 'node:child_process';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
@@ -98,7 +98,6 @@ it('with one node of the last release, sockets are used, and restarts keep the h
   restartBesideRelease());
 
 it('sockets return after aborts and SIGTERM, also while a node stays dead', {
-  tags: 'nightly',
   meta: { uncaught: ['aborted by request'] },
 }, async () => {
   await withThree(

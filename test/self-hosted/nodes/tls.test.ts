@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** TLS between nodes, and between clients and nodes, with etcd's flags. */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';

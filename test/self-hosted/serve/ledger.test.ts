@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /**
  * The cost of a put as the platform bills it: object requests and rows written, taken from the
  * members' counters. It includes replication, the commit notice and the status page's reads, but

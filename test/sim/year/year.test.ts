@@ -1,4 +1,4 @@
-// @module-tag long
+// @module-tag nightly
 /** A store of sessions runs for a year, and nobody intervenes. See test/sim/README.md. */
 import { Console } from 'node:console';
 import { setFlagsFromString } from 'node:v8';

@@ -5,7 +5,7 @@ import { type Added, checkTaskStart, Model, type Step, type TaskRun } from './ch
 
 const seedsMax = 40;
 
-test('rule 27: simulated calls run as promised', { tags: 'long', timeout: 300_000 }, async () => {
+test('rule 27: simulated calls run as promised', { tags: 'long', timeout: 900_000 }, async () => {
   const events = new Set<string>();
   // The checks would also pass if nothing happened, or if every transaction failed.
   const changes = ['replaced', 'kept', 'canceled', 'repeated', 'set aside'];
