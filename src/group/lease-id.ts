@@ -1,13 +1,15 @@
 /** Lease IDs are signed 64-bit integers. Those that the router generates are positive. */
 const sixtyThreeBits = 2n ** 63n - 1n;
 
-/** Never returns 0, which in a request means that the server chooses the ID. */
+/**
+ * The highest bit puts an ID above those of fixed leases (src/common/keys/fixed-leases.ts). The lowest
+ * keeps it from ending in the mark of a lock or an election (src/router/locks/kind.ts).
+ */
+const ordinaryBits = (1n << 62n) | 1n;
+
 export function randomLeaseId(): bigint {
-  for (;;) {
-    const [bits = 0n] = crypto.getRandomValues(new BigUint64Array(1));
-    const id = bits & sixtyThreeBits;
-    if (id !== 0n) return id;
-  }
+  const [bits = 0n] = crypto.getRandomValues(new BigUint64Array(1));
+  return (bits & sixtyThreeBits) | ordinaryBits;
 }
 
 /** Derives a lease ID from a hash of at least 8 bytes. */

@@ -9,6 +9,7 @@ import { type ExportFlags, exportKeys } from '../../cli/commands/transfer/export
 import { type ImportFlags, importKeys } from '../../cli/commands/transfer/import.ts';
 import { type Client, connect } from '../../client/index.ts';
 import { callsTo } from '../../client/options.ts';
+import { fixedLeaseId } from '../../src/common/keys/fixed-leases.ts';
 import { ManualFleet } from '../sim/manual-fleet.ts';
 import { createRouter } from '../support/router.ts';
 
@@ -58,6 +59,7 @@ async function save(flags: ExportFlags = {}) {
 
 const numbered = (length: number, more = {}) =>
   Array.from({ length }, (_, index) => ({ key: `k${1_000 + index}`, value: `${index}`, ...more }));
+const yearMs = 365 * 86_400_000;
 const inAnHour = () => Math.round(Date.now() / 1_000) + 3_600;
 
 it('keeps bytes, expiry and metadata, and skips expired keys', async () => {
@@ -229,6 +231,36 @@ it('exports a lease as a deadline, and keeps the old file if the format cannot',
   await lease.end();
   await save({ at: `${revision}` });
   expect(output.at(-2)).toContain('an import will skip them');
+});
+
+it.each([-300, 20, 2_000])(
+  'does not mistake the ID of an ended lease for a deadline in %d years',
+  async (years) => {
+    const ID = fixedLeaseId(Date.now() + years * yearMs, Buffer.from('a'), 0);
+    const headers = { authorization: 'Bearer secret' };
+    const etcd = (route: string, body: object) =>
+      app.request(
+        `/v3/lease/${route}`,
+        { method: 'POST', headers, body: JSON.stringify(body) },
+        env,
+      );
+    await etcd('grant', { ID, TTL: 60 });
+    const { revision } = await db.put('a', '1', { lease: ID });
+    await etcd('revoke', { ID });
+    await db.put('a', '2', { ttl: '1h' });
+    const saved = await save({ at: `${revision}` });
+    expect(output[0]).toContain('an import will skip them');
+    expect(Math.abs(Date.parse(saved.items[0].expires_at) - Date.now())).toBeLessThan(60_000);
+  },
+);
+
+it('exports a distant deadline that a new TTL has replaced', async () => {
+  const { revision, expiresAt } = await db.put('a', '1', { ttl: '10000d' });
+  await db.put('a', '2', { ttl: '10000d' });
+  expect((await save({ at: `${revision}` })).items).toEqual([
+    { key: 'a', value: '1', expires_at: expiresAt?.toISOString() },
+  ]);
+  expect(output).toEqual([`exported 1 key at revision ${revision}`]);
 });
 
 it('names all large values in a dry run, and skips them on request', {

@@ -8,7 +8,10 @@ import { randomLeaseId } from '../../group/lease-id.ts';
 
 type Kind = 'lock' | 'election';
 
-/** Twelve bits leave 51 random ones, and one unmarked lease in 4,096 has the wrong mark by chance. */
+/**
+ * Twelve bits leave 50 random ones. The marks are even and other generated IDs are odd, but one in
+ * 4,096 IDs that a client chooses has the wrong mark by chance.
+ */
 const mask = 0xfffn;
 const marks = { lock: 0x10cn, election: 0xe1en } as const;
 
