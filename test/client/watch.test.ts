@@ -50,6 +50,21 @@ describe('a watch', () => {
     await watched.ended;
   });
 
+  test('reports the deadline of a previous value', async () => {
+    const { db } = inProcess();
+    const first = await db.put('a', '1', { ttl: '1h' });
+    const second = await db.put('a', '2', { ttl: '2h' });
+    await db.delete('a');
+    const stop = new AbortController();
+    const range = { prefix: '', from: second.revision, previous: true, signal: stop.signal };
+    const watched = collect(db.watch(range));
+    await until('both changes have arrived', () => watched.received.length === 2);
+    const deadlines = watched.received.map(({ events }) => events[0]?.previous?.expiresAt);
+    expect(deadlines).toEqual([first.expiresAt, second.expiresAt]);
+    stop.abort();
+    await watched.ended;
+  });
+
   test('delivers values with any line separator', async () => {
     const { db } = inProcess();
     const text = 'a\u2028b\u2029c\u0085d\r\ne\n\nf:g';

@@ -8,7 +8,7 @@ import { encodeCommand } from '../../src/node-do/commands.ts';
 import { bucketsOf, save } from '../etcd/etcd-file/support.ts';
 import { Random } from '../support/random.ts';
 import { CORRUPT, NOSPACE, raise } from './maintenance.ts';
-import { bytes, compact, del, grant, Machine, revoke, set, text, txn, zero } from './support.ts';
+import { bytes, del, grant, Machine, revoke, set, text, txn, zero } from './support.ts';
 import { attach, leasesOf, revert, start, TimedMachine, ttlPut } from './timed-machine.ts';
 import { clearAll, Transfer } from './transfer.ts';
 
@@ -250,17 +250,6 @@ describe('an earlier revision', () => {
     const { response } = m.ok('txn', read).responses[0] ?? {};
     const kvs = response?.case === 'responseRange' ? response.value.kvs : [];
     expect(kvs.map(expiryOf)).toEqual([null, null]);
-  });
-
-  it('shows a replaced deadline that is a century away, also after a compaction and a delete', () => {
-    const m = new TimedMachine();
-    const centuryMs = 36_500 * 86_400_000;
-    m.put('a', centuryMs);
-    m.apply(...Array.from({ length: 20 }, () => set('other')));
-    const { revision } = m.machine;
-    const range = { key: bytes('a'), revision: BigInt(revision) };
-    m.apply(compact(revision), ttlPut('a', 5_000), del({ key: bytes('a') }));
-    expect(m.range(range).kvs.map(expiryOf)).toEqual([start + centuryMs]);
   });
 
   it('has a key that was moved with its lease, and refreshed later', () => {

@@ -15,10 +15,7 @@ import type { Store } from './store.ts';
 
 /** How many of a key's newest versions are read to confirm that its lease was replaced, and to rule it out. */
 const walkedMax = { confirm: 32, ruleOut: 1_024 };
-/**
- * Ten years. About 7 in a million arbitrary IDs look like a key's fixed lease with a deadline this close.
- * Those of `randomLeaseId` never do.
- */
+/** Ten years. About 7 in a million random IDs look like a key's fixed lease with a deadline this close. */
 const plausibleMs = 3_650 * 86_400_000;
 
 /** A key may regain a lease. Rules 17 consider any revision in which it lost the lease, and rules 18 the last. */
@@ -38,7 +35,7 @@ export function replacedLease(
   const { versions, progress } = store;
   if (progress.rulesVersion < deadlineRulesVersion) return null;
   const leftMs = deadlineOf(lease) - time;
-  const isFixed = (id: string) => deadlineOf(id) - time <= maxTtlMs && isFixedLeaseIdOf(id, key);
+  const isFixed = (id: string) => isFixedLeaseIdOf(id, key) && deadlineOf(id) - time <= maxTtlMs;
   if (leftMs <= 0 || !isFixed(lease)) return null;
   const hasEndedPrevious = (id: string) => isFixed(id) && serialOf(id) % 2 === 1;
   const leaseAt = (at: number) => versions.at(key, at)?.lease ?? '';
@@ -72,18 +69,13 @@ function leaseAfterLastLoss(store: Store, key: Uint8Array, lease: string, limit:
 
 /**
  * Like `FixedLeases.mark`, but also recognizes by its ID a lease that has ended since the record's revision.
- * An ID with a distant deadline is weak evidence, so the history must show that a new TTL has replaced that lease.
  * The results of log entries must not use this, because released rules store them without that mark.
  */
-export function markPastFixed(store: Store, kv: KeyValue): KeyValue {
-  const { fixed, leases, progress } = store;
+export function markPastFixed({ fixed, leases, progress }: Store, kv: KeyValue): KeyValue {
   if (kv.lease === 0n || progress.rulesVersion < deadlineRulesVersion) return kv;
   if (fixed.mark(kv).$unknown) return kv;
   const id = kv.lease.toString();
   const isPlausible = Math.abs(deadlineOf(id) - fixed.entryTime) < plausibleMs;
-  const wasFixed = isPlausible
-    ? isFixedLeaseIdOf(id, kv.key)
-    : replacedLease(store, { key: kv.key, lease: id }, Number(kv.modRevision), fixed.entryTime);
-  if (wasFixed && !leases.find(kv.lease)) markFixed(kv);
+  if (isPlausible && isFixedLeaseIdOf(id, kv.key) && !leases.find(kv.lease)) markFixed(kv);
   return kv;
 }
