@@ -28,8 +28,9 @@ export const keyOf = ({ name, lease }: Pick<Contender, 'name' | 'lease'>) =>
 
 export function newLease(kind: Contender['kind']): string {
   const [random = 0n] = crypto.getRandomValues(new BigUint64Array(1));
+  // The highest bit puts the ID above those of the leases that a `ttl` grants (group/lease-id.ts).
   // The last twelve bits tell the list of locks whether this is an election (router/locks/kind.ts).
-  return String(((random >> 13n) << 12n) | (kind === 'locks' ? 0x10cn : 0xe1en));
+  return String((1n << 62n) | ((random >> 14n) << 12n) | (kind === 'locks' ? 0x10cn : 0xe1en));
 }
 
 export function lockHeld(holder: object | null, cause?: QuorateError): QuorateError {

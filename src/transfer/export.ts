@@ -3,7 +3,7 @@
 import { isMetadataKey, metadataOf } from '../../client/adapters/metadata.ts';
 import type { Client, Item } from '../../client/index.ts';
 import { keyOf } from '../../client/keys/item.ts';
-import { deadlineOf, isFixedLeaseIdOf } from '../common/keys/fixed-leases.ts';
+import { deadlineOf, isPossibleLeaseOf } from '../common/keys/fixed-leases.ts';
 import { dateMs } from '../common/runtime/clock.ts';
 import {
   type Data,
@@ -119,7 +119,9 @@ export class Export {
     if ((await this.db.get(keyBytes))?.lease === lease)
       throw new EntryError('you have no permission to see when its lease expires');
     // The lease has ended since the export's revision, for example because the key got a new TTL.
-    if (isFixedLeaseIdOf(lease, keyBytes)) return deadlineOf(lease);
+    // The server then omits a deadline that is more than ten years away.
+    if (deadlineOf(lease) > nowMs && isPossibleLeaseOf(lease, keyBytes, nowMs))
+      return deadlineOf(lease);
     this.warnings.add(
       'the leases of some keys have ended, so an import will skip them; to keep them, use --values-only',
     );

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { deadlineOf, fixedLeaseId } from '../../src/common/keys/fixed-leases.ts';
+import { newLease } from '../../client/locks/join.ts';
+import { deadlineOf, fixedLeaseId, maxTtlMs } from '../../src/common/keys/fixed-leases.ts';
 import { randomLeaseId } from '../../src/group/lease-id.ts';
-import { maxTtlMs } from '../../src/kv/state/key-leases.ts';
 import { kindOf, leaseIdFor } from '../../src/router/locks/kind.ts';
 
 afterEach(() => void vi.restoreAllMocks());
@@ -22,7 +22,8 @@ describe.each([
   };
 
   it('a generated ID is a 64-bit integer above those of fixed leases', () => {
-    for (const id of [draw(randomLeaseId), draw(() => leaseIdFor('lock'))]) {
+    const generators = [randomLeaseId, () => leaseIdFor('lock'), () => BigInt(newLease('locks'))];
+    for (const id of generators.map(draw)) {
       expect(BigInt.asIntN(64, id)).toBe(id);
       expect(deadlineOf(String(id))).toBeGreaterThan(nowMs + Number(maxTtlMs));
     }

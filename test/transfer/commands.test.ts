@@ -233,7 +233,7 @@ it('exports a lease as a deadline, and keeps the old file if the format cannot',
   expect(output.at(-2)).toContain('an import will skip them');
 });
 
-it.each([-300, 20, 2_000])(
+it.each([-300, 300, 2_000])(
   'does not mistake the ID of an ended lease for a deadline in %d years',
   async (years) => {
     const ID = fixedLeaseId(Date.now() + years * yearMs, Buffer.from('a'), 0);

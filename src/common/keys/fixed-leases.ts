@@ -7,6 +7,8 @@ import { WireType } from '@bufbuild/protobuf/wire';
 import type { KeyValue } from '../gen/mvcc_pb.js';
 
 export const minTtlMs = 100;
+/** As for an ordinary lease in etcd. */
+export const maxTtlMs = 9_000_000_000_000n;
 
 const deadlineBase = 1e13;
 
@@ -26,6 +28,11 @@ export function deadlineOf(id: string): number {
 /** Whether `fixedLeaseId` can return this ID for the key. That is true of one in 1,000 random IDs. */
 export function isFixedLeaseIdOf(id: string, key: Uint8Array): boolean {
   return fixedLeaseId(deadlineOf(id), key, serialOf(id)) === id;
+}
+
+/** Like `isFixedLeaseIdOf`, but also requires a deadline that is at most the longest TTL after `time`. */
+export function isPossibleLeaseOf(id: string, key: Uint8Array, time: number): boolean {
+  return deadlineOf(id) - time <= maxTtlMs && isFixedLeaseIdOf(id, key);
 }
 
 export function serialOf(id: string): number {

@@ -4,18 +4,21 @@ import type { KeyValue } from '../../common/gen/mvcc_pb.js';
 import {
   deadlineOf,
   isFixedLeaseIdOf,
+  isPossibleLeaseOf,
   markFixed,
   serialOf,
 } from '../../common/keys/fixed-leases.ts';
 import { deadlineRulesVersion } from '../common/rules-versions.ts';
 import type { LiveVersion } from '../storage/version.ts';
 import type { FixedLease } from './fixed-leases.ts';
-import { maxTtlMs } from './key-leases.ts';
 import type { Store } from './store.ts';
 
 /** How many of a key's newest versions are read to confirm that its lease was replaced, and to rule it out. */
 const walkedMax = { confirm: 32, ruleOut: 1_024 };
-/** Ten years. About 7 in a million random IDs look like a key's fixed lease with a deadline this close. */
+/**
+ * Ten years. About 7 in a million arbitrary IDs look like a key's fixed lease with a deadline this close.
+ * The IDs that Quorate generates for ordinary leases never do.
+ */
 const plausibleMs = 3_650 * 86_400_000;
 
 /** A key may regain a lease. Rules 17 consider any revision in which it lost the lease, and rules 18 the last. */
@@ -35,7 +38,7 @@ export function replacedLease(
   const { versions, progress } = store;
   if (progress.rulesVersion < deadlineRulesVersion) return null;
   const leftMs = deadlineOf(lease) - time;
-  const isFixed = (id: string) => isFixedLeaseIdOf(id, key) && deadlineOf(id) - time <= maxTtlMs;
+  const isFixed = (id: string) => isPossibleLeaseOf(id, key, time);
   if (leftMs <= 0 || !isFixed(lease)) return null;
   const hasEndedPrevious = (id: string) => isFixed(id) && serialOf(id) % 2 === 1;
   const leaseAt = (at: number) => versions.at(key, at)?.lease ?? '';

@@ -4,6 +4,7 @@ import {
   deadlineOf,
   fixedLeaseId,
   isFixedLeaseIdOf,
+  maxTtlMs,
   minTtlMs,
 } from '../../common/keys/fixed-leases.ts';
 import { fromBinaryString } from '../../common/util/intervals.ts';
@@ -14,8 +15,7 @@ import type { Store } from './store.ts';
 
 /** The limits of an ordinary lease's TTL in seconds, as in etcd with default settings. */
 export const minTtl = 2;
-export const maxTtl = 9_000_000_000n;
-export const maxTtlMs = maxTtl * 1_000n;
+export const maxTtl = maxTtlMs / 1_000n;
 
 /** After this many IDs in use, a deadline moves by up to `spreadMs`. That is prime, so every serial number occurs. */
 const exactAttempts = 4;
