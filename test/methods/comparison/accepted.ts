@@ -11,7 +11,7 @@ export const accepted: readonly Accepted[] = [
   {
     when: 'rate-guard,fault=lost-reply,lasts=route|always',
     example: 'step=3',
-    symptom: /^the state has (own=1; )?rate\/a\/fixed-#\/ann=4 \(expires\) instead of /,
+    symptom: /^the state has (k=101; )?(own=1; )?rate\/a\/fixed-#\/ann=4 \(expires\) instead of /,
     reason:
       'A guarded write now has an idempotency key, so it survives a lost reply. The program gets as far as its guarded read, which fails with the same error.',
   },
@@ -22,7 +22,8 @@ export const accepted: readonly Accepted[] = [
       'Both builds send the same three attempts. The last 502 arrives just before the timeout in one, and just after it in the other. The outcome is unknown in both.',
   },
   {
-    when: 'rate-guard,rival=yes,settings=three-members,router=new,client=new,link=slow,fault=lost-response,lasts=always',
+    when: 'rate-guard,link=slow,fault=lost-response,lasts=always',
+    example: 'rival=yes,settings=three-members,router=new,client=new',
     symptom: /^unreachable \(unknown\) became no-answer \(unknown\)$/,
     reason:
       'A guarded write now has an idempotency key, so it is resent until its timeout. The outcome is unknown in both builds, and the state is the same.',
