@@ -27,10 +27,7 @@ export async function encodeTyped(
   const read = await (reading
     ? writeBack(reading, draftOf(schema, body, what, passed), true)
     : passed);
-  const bytes = instances.find(
-    ({ path, isBytes }) => isBytes && !isBinary(partAt(read.input, path)),
-  );
-  if (bytes) throw unreadable(what, `${fieldName(bytes.path)} would no longer be bytes`);
+  requireBytes(instances, read.input, what);
   const [input, output] = [plain(read.input), plain(read.value)];
   if (differences(input, output).every(({ kind }) => kind === 'missing'))
     return { body: read.body, value: read.value, defaults: [] };
@@ -94,12 +91,19 @@ async function storedForm(
   // What the schema generates differs between any two runs.
   const matters = ({ path, kind }: { path: Path; kind: string }) =>
     kind !== 'value' || partAt(read.input, path) !== undefined;
-  if (lost && differences(expected, plain(read.value)).some(matters))
-    throw unreadable(
-      what,
-      `${fieldName(lost.path)} would lose its type, and the schema would return something else`,
-    );
-  return read;
+  if (!lost || !differences(expected, plain(read.value)).some(matters)) return read;
+  // Lost bytes are a difference too, for which a date must not be blamed.
+  requireBytes(instances, read.input, what);
+  throw unreadable(
+    what,
+    `${fieldName(lost.path)} would lose its type, and the schema would return something else`,
+  );
+}
+
+/** Throws unless each part that was passed as bytes is also bytes in what was read back. */
+function requireBytes(instances: readonly Instance[], input: unknown, what: string): void {
+  const lost = instances.find(({ path, isBytes }) => isBytes && !isBinary(partAt(input, path)));
+  if (lost) throw unreadable(what, `${fieldName(lost.path)} would no longer be bytes`);
 }
 
 interface Instance {

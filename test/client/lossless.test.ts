@@ -166,6 +166,13 @@ describe.each(Object.entries(roundTrips))('%s', (_, roundTrip) => {
         numRuns: 3,
       });
   });
+
+  test('names the bytes that would be lost, and not a date beside them', async () => {
+    const value = { at: new Date(0), photo: Uint8Array.of(1, 2) };
+    await expect(roundTrip(inProcess().db, 'k', value, { schema: v.any() })).rejects.toThrow(
+      '"photo" would no longer be bytes',
+    );
+  });
 });
 
 const visit = (old: any) => ({ ...old, visits: old.visits + 1 });
