@@ -9,8 +9,8 @@ import { randomLeaseId } from '../../group/lease-id.ts';
 type Kind = 'lock' | 'election';
 
 /**
- * Twelve bits leave 50 random ones. The marks are even and other generated IDs are odd, but one in
- * 4,096 IDs that a client chooses has the wrong mark by chance.
+ * Twelve bits leave 50 random ones. The marks are even, and the IDs of `randomLeaseId` are odd. Of
+ * other IDs, such as those that a client chooses, one in 4,096 has the wrong mark by chance.
  */
 const mask = 0xfffn;
 const marks = { lock: 0x10cn, election: 0xe1en } as const;
