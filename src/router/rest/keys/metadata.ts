@@ -13,13 +13,13 @@ import {
   TxnRequestSchema,
   TxnResponseSchema,
 } from '../../../common/gen/rpc_pb.js';
+import { maxTtlMs } from '../../../common/keys/fixed-leases.ts';
 import { joinBytes } from '../../../common/util/bytes.ts';
 import { prepareTxn, prepareWrite } from '../../../group/prepare.ts';
 import { type Call, sendRequest } from '../../routing/call.ts';
 import { Refusal } from '../../routing/problems.ts';
 import { compareOf, putOp, readOp } from '../../txn-parts.ts';
 import { readRights } from '../access/me.ts';
-import { ttlMaxSeconds } from '../leases.ts';
 import { contains, type Interval } from './interval.ts';
 
 const suffix = new TextEncoder().encode('\0metadata');
@@ -40,7 +40,7 @@ export interface CompanionTouch {
 export type PlannedTouch = Omit<CompanionTouch, 'conditions' | 'checkedAt'>;
 
 export function touchOfCompanion(valueKey: Uint8Array, ttlMs: number): PlannedTouch {
-  const ttl = Math.min(ttlMs + companionOutlivesMs, ttlMaxSeconds * 1_000);
+  const ttl = Math.min(ttlMs + companionOutlivesMs, Number(maxTtlMs));
   return { type: 'companion', valueKey, key: joinBytes([valueKey, suffix]), ttl };
 }
 
